@@ -25,6 +25,7 @@ mod main;
 mod mirror;
 mod network_test;
 mod options;
+mod pipeline;
 mod replicated;
 mod serde_attrs;
 mod skipped_variants;
@@ -224,6 +225,30 @@ pub fn data(attribute: TokenStream, item: TokenStream) -> TokenStream {
 #[proc_macro_attribute]
 pub fn function(attribute: TokenStream, item: TokenStream) -> TokenStream {
     function::function(attribute.into(), item.into()).into()
+}
+
+/// Declares a pipeline: items pass through functions on any nodes, and end in a group, once and in order.
+///
+#[cfg_attr(not(doctest), doc = include_str!("pipeline/example.md"))]
+///
+/// The declaration has no body. Its parameter is the item, which needs `Clone`, and its result is that of
+/// a receipt. A type of the same name opens it: `open(&network, &group)` with a member or a client, or
+/// `open(&network)` if it ends in a function.
+///
+/// A stage's own error is retried. To refuse an item, it returns a `Result` inside that one, whose error
+/// converts into the pipeline's.
+///
+/// | Option | Meaning |
+/// |---|---|
+/// | `"words.count"` | its name in logs, metrics and reports; else `"<package>::<function>"` |
+/// | `through(first, second)` | the stages in order, each a `#[function]` |
+/// | `into = State::method` | the end: a command with one argument of a strict `#[group_state]`, or a `#[function]` |
+/// | `key = item.field` | only items with equal keys keep their order; else all do |
+/// | `retry_for = "1m"` | how long an item is retried at a stage that fails; else five minutes |
+/// | `crate = ::path` | where a renamed mosaik is found |
+#[proc_macro_attribute]
+pub fn pipeline(attribute: TokenStream, item: TokenStream) -> TokenStream {
+    pipeline::pipeline(attribute.into(), item.into()).into()
 }
 
 /// Makes a function the entry point of a program that is a node.

@@ -50,6 +50,10 @@ impl Key {
         Self { name, kind: Kind::Type, repeats: false, example }
     }
 
+    pub(crate) const fn paths(name: &'static str, example: &'static str) -> Self {
+        Self { name, kind: Kind::Paths, repeats: false, example }
+    }
+
     pub(crate) const fn flag(name: &'static str) -> Self {
         Self { name, kind: Kind::Flag, repeats: false, example: name }
     }
@@ -64,6 +68,8 @@ pub(crate) enum Kind {
     /// A type: read as an expression, `Vec<Price>` would be a comparison.
     Type,
     Path,
+    /// `name(first, second)`.
+    Paths,
     Flag,
     Group(&'static [Key]),
 }
@@ -83,6 +89,7 @@ enum Value {
     Expr(Expr),
     Type(Type),
     Path(Path),
+    Paths(Vec<Path>),
     Flag,
     Group(Options),
 }
@@ -117,6 +124,13 @@ impl Options {
         self.values(name).find_map(|value| match value {
             Value::Type(ty) => Some(ty),
             _ => None,
+        })
+    }
+
+    pub(crate) fn paths<'s>(&'s self, name: &'s str) -> impl Iterator<Item = &'s Path> {
+        self.values(name).flat_map(|value| match value {
+            Value::Paths(paths) => &paths[..],
+            _ => &[],
         })
     }
 
@@ -235,6 +249,12 @@ impl Options {
                 let spec = Spec { attribute: spec.attribute, intent: false, keys };
                 group.list(&content, &spec, errors)?;
                 Value::Group(group)
+            }
+            Kind::Paths if input.peek(token::Paren) => {
+                let content;
+                syn::parenthesized!(content in input);
+                let paths = content.parse_terminated(Path::parse_mod_style, Token![,])?;
+                Value::Paths(paths.into_iter().collect())
             }
             Kind::Expr | Kind::Type | Kind::Path if assigned => {
                 input.parse::<Token![=]>()?;

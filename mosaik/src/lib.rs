@@ -9,6 +9,7 @@
 //! | call another node | [`#[mosaik::function]`](macro@function) | [`Caller`](functions::Caller), [`Handler`](functions::Handler) |
 //! | share data | [`#[mosaik::replicated]`](macro@replicated), or open one collection by its id | [`Map`](collections::Map) and the other [`collections`] |
 //! | replicate a state machine | [`#[mosaik::group_state]`](macro@group_state) | [`Group`] |
+//! | pass items through functions into a group | [`#[mosaik::pipeline]`](macro@pipeline) | [`Pipeline`](pipelines::Pipeline) |
 //!
 //! ```
 //! use mosaik::{
@@ -42,6 +43,7 @@
 //! - [`streams`] carry typed data from producers to consumers, in order and with backpressure.
 //! - [`functions`] are remote calls to any node that serves them.
 //! - [`groups`] replicate a state machine and elect a leader.
+//! - [`pipelines`] bring items through functions into a group, once and in order.
 //! - [`collections`] are maps, vectors, sets and more that nodes share.
 //! - [`tickets`] control access between peers, including by [attestation](guide::attested) and in
 //!   [trust zones](guide::zones).
@@ -71,6 +73,7 @@ mod id;
 pub mod inspect;
 mod lifecycle;
 pub mod network;
+pub mod pipelines;
 mod runtime;
 mod schema;
 pub mod streams;
@@ -101,7 +104,7 @@ pub use lifecycle::{Ended, Wait};
 #[cfg(feature = "main")]
 pub use mosaik_macros::main;
 #[cfg(feature = "macros")]
-pub use mosaik_macros::{data, function, group_state, network_test, replicated, stream};
+pub use mosaik_macros::{data, function, group_state, network_test, pipeline, replicated, stream};
 pub use network::Network;
 pub use schema::Datum;
 

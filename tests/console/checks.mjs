@@ -100,6 +100,19 @@ export const checks = {
 		await close();
 	},
 
+	async "a pipeline shows its path, and what it waits for"({ browser, fixture }) {
+		const stages = [{ id: "ef".repeat(32), name: "check", handlers: 0 }];
+		const counts = { window: 0, oldest_ms: 0, submitted: 9, retries: 0, failed: 0 };
+		const state = { waits_for: null, is_stalled: false, unusable: null };
+		const idle = { source: "cd".repeat(32), name: "idle", stages, group: [GROUP.id, "chain"], ...counts, ...state };
+		const stalled = { ...idle, name: "admit", window: 7, is_stalled: true, waits_for: "a retry of check: <b>down</b>" };
+		const { page, close } = await openWith(browser, fixture, { pipelines: [stalled, idle] });
+		await show(page, "pipelines");
+		await rows(page).filter({ hasText: /admit.*check → chain.*stalled a retry of check: <b>down<.b>7/ }).waitFor();
+		await rows(page).filter({ hasText: /idle.*no handler check/ }).waitFor();
+		await close();
+	},
+
 	async "a group shows its version, and who holds its switch back"({ browser, fixture }) {
 		const [old, next] = ["cd".repeat(32), "ef".repeat(32)];
 		const upgrade = {

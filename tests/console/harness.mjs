@@ -9,7 +9,7 @@ import { createInterface } from "node:readline";
 export const TIMEOUT_MS = 60_000 * (Number(process.env.TIME_FACTOR) || 1);
 export const DESKTOP = { viewport: { width: 1360, height: 860 } };
 export const PHONE = { viewport: { width: 360, height: 740 }, deviceScaleFactor: 2, isMobile: true, hasTouch: true };
-export const VIEWS = ["topology", "catalog", "streams", "groups", "collections", "functions", "events"];
+export const VIEWS = ["topology", "catalog", "streams", "groups", "collections", "functions", "pipelines", "events"];
 
 /** Returns the path of Chromium, from `$CHROMIUM` or else from `$PATH`. */
 export function findChromium() {

@@ -291,6 +291,15 @@ fn traits(model: &Model, types: &Types) -> TokenStream {
     let caller = types.end(&private, "Caller");
     let serves = serving(&private, request, response, error);
 
+    let concurrency = model.concurrency.as_ref().map(|calls| {
+        quote! {
+            #[allow(unused_variables)]
+            fn __concurrency(network: &#private::Network) -> #private::core::option::Option<#private::core::primitive::usize> {
+                #private::core::option::Option::Some(#calls)
+            }
+        }
+    });
+
     let served = item.is_none().then(|| {
         quote! {
             #[automatically_derived]
@@ -321,6 +330,8 @@ fn traits(model: &Model, types: &Types) -> TokenStream {
         #[allow(deprecated, private_interfaces)]
         impl #private::functions::FunctionCaller for #name {
             type Caller = #caller;
+
+            #concurrency
 
             fn caller(network: &#private::Network) -> #caller {
                 Self::caller(network)

@@ -56,6 +56,10 @@ pub mod functions {}
 pub mod groups {}
 
 #[doc = include_str!("../../docs/links.md")]
+#[doc = include_str!("../../docs/pipelines.md")]
+pub mod pipelines {}
+
+#[doc = include_str!("../../docs/links.md")]
 #[doc = include_str!("../../docs/collections.md")]
 #[cfg(feature = "macros")]
 pub mod collections {}

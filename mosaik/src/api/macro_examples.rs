@@ -15,6 +15,9 @@ mod main {}
 #[doc = include_str!("../../../mosaik-macros/src/network_test/example.md")]
 mod network_test {}
 
+#[doc = include_str!("../../../mosaik-macros/src/pipeline/example.md")]
+mod pipeline {}
+
 #[doc = include_str!("../../../mosaik-macros/src/replicated/example.md")]
 mod replicated {}
 

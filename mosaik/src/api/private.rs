@@ -72,6 +72,24 @@ pub mod functions {
     }
 }
 
+/// For `#[pipeline]`.
+pub mod pipelines {
+    use crate::functions::{Caller, FunctionCaller};
+    pub use crate::pipelines::{End, EndOutput, Pipeline, Stage, StageOutput, hash_key};
+
+    /// Returns a declared function as a stage.
+    pub fn stage<F, Req, Res, E>(network: &crate::Network) -> Stage<Req, Res, E>
+    where
+        F: FunctionCaller<Caller = Caller<Req, Res, E>>,
+    {
+        let stage = Stage::from(F::caller(network));
+        match F::__concurrency(network) {
+            Some(items) => stage.with_concurrency(items),
+            None => stage,
+        }
+    }
+}
+
 /// For `#[group_state]`.
 pub mod groups {
     pub use crate::groups::handles::typed::*;

@@ -39,8 +39,8 @@ const IDLE_PEER: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(super) struct NetworkView {
     pub(super) overview: Overview,
-    /// Its peers, streams, groups and functions, each as a server-sent event.
-    pub(super) sections: [Bytes; 4],
+    /// Its peers, streams, groups, pipelines and functions, each as a server-sent event.
+    pub(super) sections: [Bytes; 5],
     pub(super) log: EventLog,
 }
 
@@ -169,6 +169,7 @@ impl Worker {
             event("peers", &overview.peers),
             event("streams", &overview.streams),
             event("groups", &overview.groups),
+            event("pipelines", &overview.pipelines),
             event("functions", &overview.functions),
         ];
         let view = NetworkView { overview, sections, log: self.log.clone() };

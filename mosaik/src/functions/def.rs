@@ -124,6 +124,13 @@ pub trait FunctionCaller {
     fn online_caller(
         network: &Network,
     ) -> impl Future<Output = Self::Caller> + Send + Sync + 'static;
+
+    /// The declared `concurrency`, whose expression may use the network.
+    #[doc(hidden)]
+    #[must_use]
+    fn __concurrency(_: &Network) -> Option<usize> {
+        None
+    }
 }
 
 /// The handler type of a function.

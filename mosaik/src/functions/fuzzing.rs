@@ -27,7 +27,14 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         length: 7,
         trace: TraceContext::from_headers([(&"traceparent", &PARENT), (&"tracestate", &"a=b")]),
         unusable: None,
+        item: None,
     };
+    let item = super::ItemAttempt {
+        id: super::ItemId { source: 3, sequence: 4 },
+        attempt: 2,
+        is_suspect: true,
+    };
+    let of_item = CallHeader { item: Some(item), trace: None, ..head }.to_bytes();
     let calls = Decoder::new("functions/call", |bytes| {
         decode_message::<CallHeader>(bytes).is_ok_and(|head| {
             head.trace
@@ -56,7 +63,10 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let other = || FunctionProfile::of::<u16, Option<u32>, ()>(None, None).handler_types(1);
     vec![
         grants.sample(encoded(&StreamPosition::default())),
-        calls.sample(encoded(&head)).sample(encoded(&CallHeader { unusable: Some(9), ..head })),
+        calls
+            .sample(of_item)
+            .sample(encoded(&head))
+            .sample(encoded(&CallHeader { unusable: Some(9), ..head })),
         responses
             .sample(message(CallResponseKind::Done))
             .sample(message(CallResponseKind::Failed))

@@ -46,11 +46,15 @@ mod unlisted;
 
 use std::{fmt, sync::Arc};
 
-pub(crate) use self::unlisted::{HandlerPool, PeerCaller, UnlistedHandler, UnlistedOptions};
+pub(crate) use self::{
+    caller::stage::{AttemptError, StageCaller, StageResponse},
+    context::ItemAttempt,
+    unlisted::{HandlerPool, PeerCaller, UnlistedHandler, UnlistedOptions},
+};
 pub use self::{
     caller::{Caller, Responses},
     config::{Config, ConfigBuilder, ConfigBuilderError},
-    context::CallContext,
+    context::{CallContext, ItemId},
     def::{CallerOf, Function, FunctionCaller, FunctionDef, FunctionHandler, HandlerOf},
     error::{CallError, ErrorText},
     handler::Handler,

@@ -5,6 +5,7 @@ use std::{marker::PhantomData, sync::Arc, time::Duration};
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
+use super::context::ItemAttempt;
 use crate::{
     id::UniqueId,
     schema::{
@@ -49,12 +50,24 @@ pub(super) struct CallHeader {
         skip_serializing_if = "Option::is_none"
     )]
     pub(super) unusable: Option<u64>,
+    /// Set by a pipeline. [`Self::to_bytes`] appends it.
+    #[serde(deserialize_with = "crate::schema::or_default", skip_serializing)]
+    pub(super) item: Option<ItemAttempt>,
 }
 
 impl CallHeader {
     pub(super) fn to_bytes(&self) -> Vec<u8> {
         // It is plain data, and all of it can be encoded.
-        postcard::to_extend(self, Vec::with_capacity(48)).unwrap_or_default()
+        let mut bytes = postcard::to_extend(self, Vec::with_capacity(64)).unwrap_or_default();
+        if self.item.is_none() {
+            return bytes;
+        }
+
+        // Only the last fields may be left out.
+        if self.unusable.is_none() {
+            bytes.push(0);
+        }
+        postcard::to_extend(&self.item, bytes).unwrap_or_default()
     }
 }
 

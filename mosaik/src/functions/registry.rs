@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     fmt,
     sync::{
-        Arc, Weak,
+        Arc, OnceLock, Weak,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -34,7 +34,7 @@ use crate::{
     system::spans::{self, SpanIds},
     trace::{self, TraceContext},
     transport::{Capability, CloseReason, Exchange, ReceiveLimits, RequestError, decode_message},
-    util::sync::Mutex,
+    util::{sync::Mutex, weak_list::WeakList},
 };
 
 /// The longest time that a handler is given; a caller's longer timeout is capped.
@@ -50,6 +50,7 @@ pub(super) struct FunctionRegistry {
     /// By the first bytes of their ids.
     services: Mutex<BTreeMap<u64, Arc<ServedFunction>>>,
     unlisted: Mutex<BTreeMap<u64, Weak<LazyFunction>>>,
+    pub(super) own_stages: WeakList<OwnStage>,
     budget: RequestBudget,
     responses: ResponseBudget,
     /// Apart from `responses`, so that paused streams hold no call back.
@@ -58,6 +59,13 @@ pub(super) struct FunctionRegistry {
     ids: SpanIds,
     pub(super) shutdown: Shutdown,
     has_served: AtomicBool,
+}
+
+/// A function that a pipeline of this node calls. If the program drops its handler during a drain, this
+/// keeps it for the pipeline's last items.
+pub(super) struct OwnStage {
+    pub(super) id: FunctionId,
+    pub(super) kept: OnceLock<Arc<ServedFunction>>,
 }
 
 /// A call whose header was accepted.
@@ -70,7 +78,8 @@ struct AdmittedCall {
     length: usize,
     has_same_types: bool,
     unusable: Option<u64>,
-    /// `None` for an unlisted function, which does not delay a shutdown.
+    /// `None` for an unlisted function, which does not delay a shutdown, and for an item of this node's own
+    /// pipeline, which already does.
     work: Option<WorkGuard>,
 }
 
@@ -85,6 +94,7 @@ impl FunctionRegistry {
             discovery,
             services: Mutex::default(),
             unlisted: Mutex::default(),
+            own_stages: WeakList::default(),
             budget: RequestBudget::new(),
             responses: ResponseBudget::default(),
             items: ResponseBudget::default(),
@@ -130,7 +140,13 @@ impl FunctionRegistry {
     }
 
     /// Stops serving a function, and withdraws those of its ids that no other handler has.
-    pub(super) fn remove(&self, service: &ServedFunction) {
+    pub(super) fn remove(&self, service: &Arc<ServedFunction>) {
+        if self.shutdown.has_started() {
+            for stage in self.own_stages.open().iter().filter(|stage| stage.id == service.id) {
+                stage.kept.get_or_init(|| service.clone());
+            }
+        }
+
         // The lock keeps a new handler from announcing an id before its end is announced.
         let mut all = self.services.lock();
         all.remove(&prefix(&service.id));
@@ -140,6 +156,18 @@ impl FunctionRegistry {
                 tracing::debug!(%error, "the end of a function was not announced");
             }
         }
+    }
+
+    /// Returns the handler that serves this node's own pipelines, also during a drain.
+    pub(super) fn find_own_stage(&self, function: u64) -> Option<Arc<ServedFunction>> {
+        let served = find(&self.services.lock(), function).cloned();
+        served.or_else(|| {
+            let stages = self.own_stages.open();
+            stages
+                .iter()
+                .filter(|stage| prefix(&stage.id) == function)
+                .find_map(|stage| stage.kept.get().cloned())
+        })
     }
 
     /// Answers one call.
@@ -193,7 +221,8 @@ impl FunctionRegistry {
             Some(reservation) if self.responses.admits(caller) => Some(reservation),
             _ => None,
         };
-        let (Ok(_permit), Some(reservation)) = (permit, reservation) else {
+        let is_admitted = permit.is_ok() || context.item.is_some();
+        let (true, Some(reservation)) = (is_admitted, reservation) else {
             return refuse(exchange, CloseReason::HandlerBusy);
         };
 
@@ -206,6 +235,19 @@ impl FunctionRegistry {
 
         let Some(_open) = exchange.accept_lasting() else {
             return refuse(exchange, CloseReason::NoCapacity);
+        };
+
+        let permit = match permit {
+            Ok(permit) => Ok(permit),
+            Err(busy) => {
+                let waiting = Box::pin(service.wait_for_permit(context.deadline));
+                exchange.until_cancelled(waiting).await?.map(Some).ok_or(busy)
+            }
+        };
+        let is_suspect = context.item.is_some_and(|item| item.is_suspect);
+        let alone = is_suspect.then(|| service.suspects.try_acquire()).transpose();
+        let (Ok(_permit), Ok(_alone)) = (permit, alone) else {
+            return refuse(exchange, CloseReason::HandlerBusy);
         };
 
         let span = spans::serve(&service.name, &self.ids.with_peer(caller), context.trace.as_ref());
@@ -285,14 +327,16 @@ impl FunctionRegistry {
 
     /// Admits or refuses a call by its header.
     fn admit(&self, caller: &PeerId, head: &[u8]) -> Result<AdmittedCall, CloseReason> {
-        let CallHeader { function, types, wait_ms, length, trace, unusable } =
+        let CallHeader { function, types, wait_ms, length, trace, unusable, item } =
             decode_message(head).map_err(|_| CloseReason::ProtocolViolation)?;
         let length = usize::try_from(length).ok().filter(|length| *length <= MAX_BYTES);
         let length = length.ok_or(CloseReason::ProtocolViolation)?;
 
         let unlisted = self.unlisted(function);
+        let is_own_item = item.is_some() && *caller == self.discovery.catalog().local_id();
         let work = match unlisted {
             Some(_) => None,
+            None if is_own_item => None,
             None => Some(self.shutdown.admit().ok_or(CloseReason::FunctionNotFound)?),
         };
 
@@ -300,6 +344,7 @@ impl FunctionRegistry {
         let caller = known.ok_or(CloseReason::UnknownPeer)?;
         let service = match unlisted {
             Some(function) => Some(LazyFunction::force(&function).clone()),
+            None if is_own_item => self.find_own_stage(function),
             None => find(&self.services.lock(), function).cloned(),
         };
         let service = service.ok_or(CloseReason::FunctionNotFound)?;
@@ -312,7 +357,7 @@ impl FunctionRegistry {
         let has_same_types = service.has_types(types);
         let left = LONGEST.min(Duration::from_millis(wait_ms));
         let trace = trace.and_then(TraceContext::checked);
-        let context = CallContext { caller, deadline: Instant::now() + left, trace };
+        let context = CallContext { caller, deadline: Instant::now() + left, trace, item };
         Ok(AdmittedCall { service, context, until, length, has_same_types, unusable, work })
     }
 

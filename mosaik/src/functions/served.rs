@@ -9,11 +9,16 @@ use std::{
         Arc, OnceLock,
         atomic::{AtomicUsize, Ordering},
     },
+    time::Duration,
 };
 
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::BoxStream};
-use tokio::{sync::Semaphore, task::coop::consume_budget};
+use tokio::{
+    sync::{Semaphore, SemaphorePermit},
+    task::coop::consume_budget,
+    time::Instant,
+};
 use tokio_util::sync::CancellationToken;
 
 use super::{
@@ -36,6 +41,9 @@ use crate::{
     transport::{CloseReason, Exchange, MessageSender, RequestError},
     util::sync::Mutex,
 };
+
+/// The longest time for which a pipeline's call waits for a permit.
+const PERMIT_WAIT: Duration = Duration::from_secs(3);
 
 /// Runs the user's function on an encoded request.
 pub(super) type Serve = dyn Fn(Bytes, CallContext) -> BoxFuture<'static, Result<FunctionOutput, CloseReason>>
@@ -92,6 +100,8 @@ pub(super) struct ServedFunction {
     pub(super) validators: Validators,
     /// Permits for concurrent calls; `None` if unlimited.
     pub(super) permits: Option<Semaphore>,
+    /// One permit, for the calls of items that may have killed other handlers.
+    pub(super) suspects: Semaphore,
     pub(super) max_request_bytes: usize,
     pub(super) refusals: Arc<RefusalLog>,
     pub(super) stats: Stats,
@@ -209,6 +219,7 @@ impl ServedFunction {
             require: Vec::new(),
             validators: Vec::new(),
             permits: None,
+            suspects: Semaphore::new(1),
             max_request_bytes: MAX_BYTES,
             stats: Stats::default(),
             encoded_types: OnceLock::new(),
@@ -236,6 +247,16 @@ impl ServedFunction {
             let digest = digest(response.get(1..).unwrap_or_default());
             (response, digest)
         })
+    }
+
+    /// Waits for a permit, for a tenth of the call's time at most. A pipeline refills each permit at once,
+    /// so another source would hardly ever find one free.
+    pub(super) async fn wait_for_permit(&self, deadline: Instant) -> Option<SemaphorePermit<'_>> {
+        let limit = PERMIT_WAIT.min(deadline.saturating_duration_since(Instant::now()) / 10);
+        match timeout(limit, pin!(self.permits.as_ref()?.acquire())).await {
+            Ok(Ok(permit)) if !self.closing.is_cancelled() => Some(permit),
+            _ => None,
+        }
     }
 
     pub(super) async fn run(

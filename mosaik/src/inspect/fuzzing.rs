@@ -16,6 +16,7 @@ use crate::{
         EncodedChange, EncodedField, GroupChange, GroupKey, RowFilter, member::content::RowWrite,
     },
     id::UniqueId,
+    pipelines::{PipelineReport, StageReport},
     schema::{
         self, checked_schema_of,
         declaration::{Declarations, SchemaChoice},
@@ -66,6 +67,19 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let declaration =
         Declarations::new(SchemaChoice::All).declare((id, Some("prices")), None, types);
     let report = NodeReport {
+        pipelines: vec![PipelineReport {
+            name: "admit".into(),
+            stages: vec![StageReport { id, name: "check".into(), handlers: 1 }],
+            group: Some((id, "chain".into())),
+            window: 1,
+            oldest_ms: 2,
+            waits_for: Some("a response of check".into()),
+            is_stalled: false,
+            unusable: None,
+            submitted: 3,
+            retries: 4,
+            failed: 5,
+        }],
         dry_runs: Vec::new(),
         rotations: Vec::from_iter(
             crate::transport::Keyring::new(Some(crate::transport::RotatedKeys::new("new")))

@@ -42,7 +42,7 @@ pub use self::{
     overview::{
         FlowOverview, FunctionOverview, GroupOverview, GroupStatus, GroupVersion, HandlerErrors,
         HoldOverview, MemberOverview, MemberRole, MemberStatus, Overview, PeerOverview, PeerRate,
-        StreamOverview, UpgradeOverview,
+        PipelineOverview, StreamOverview, UpgradeOverview,
     },
     report::{NodeHealthReport, NodeReport},
     survey::Survey,

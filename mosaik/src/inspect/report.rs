@@ -16,6 +16,7 @@ use crate::{
         ResultsReport, StateReport, TimeReport, UpgradeStatus, handles::report::ServiceDelay,
     },
     id::{GroupId, PeerId},
+    pipelines::{MAX_REPORTED, PipelineReport, StageReport},
     schema,
     transport::{AccessRecord, RotationReport},
 };
@@ -54,6 +55,9 @@ pub struct NodeReport {
     /// The peers that its [dry runs](crate::tickets::DryRun) would refuse.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub dry_runs: Vec<AccessRecord>,
+    /// The pipelines of which it is a source, at most 256.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub pipelines: Vec<PipelineReport>,
 }
 
 /// The health of a node.
@@ -92,7 +96,15 @@ pub(super) struct ReportExtension {
     rotations: Vec<RotationReport>,
     #[serde(deserialize_with = "schema::or_default")]
     dry_runs: Vec<AccessRecord>,
+    #[serde(deserialize_with = "schema::or_default")]
+    pipelines: ReportedPipelines,
 }
+
+/// A list with a limit, since its elements take far more memory than bytes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct ReportedPipelines(
+    #[serde(deserialize_with = "schema::at_most::<MAX_REPORTED, _, _>")] Vec<PipelineReport>,
+);
 
 impl ReportExtension {
     pub(super) fn of(report: &NodeReport) -> Self {
@@ -114,6 +126,7 @@ impl ReportExtension {
             client_outages: report.client_outages.clone(),
             rotations: report.rotations.clone(),
             dry_runs: report.dry_runs.clone(),
+            pipelines: ReportedPipelines(report.pipelines.clone()),
             members: report.members.iter().filter_map(|member| member.health.clone()).collect(),
             handler_errors: report.handlers.iter().filter_map(|handler| handler.errors).collect(),
             upgrades: report.members.iter().filter_map(upgrade).collect(),
@@ -154,6 +167,7 @@ impl ReportExtension {
             client_outages: self.client_outages,
             rotations: self.rotations,
             dry_runs: self.dry_runs,
+            pipelines: self.pipelines.0,
             ..report
         }
     }
@@ -197,6 +211,7 @@ impl NodeReport {
         let subscriptions: usize =
             self.producers.iter().map(|producer| producer.subscriptions.len()).sum();
         let unready = self.health.as_ref().map_or(0, |health| health.unready.len());
+        let stages: usize = self.pipelines.iter().map(|pipeline| pipeline.stages.len()).sum();
         let records: usize =
             self.rotations.iter().map(|rotation| 1 + rotation.outdated.len()).sum();
 
@@ -217,6 +232,8 @@ impl NodeReport {
             + subscriptions * size_of::<SubscriptionReport>()
             + records * size_of::<AccessRecord>()
             + size_of_val(&self.dry_runs[..])
+            + size_of_val(&self.pipelines[..])
+            + stages * size_of::<StageReport>()
     }
 
     /// Returns the declarations of handlers and callers.

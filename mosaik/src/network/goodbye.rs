@@ -12,6 +12,7 @@ use crate::{
     functions::Functions,
     groups::Groups,
     lifecycle::Shutdown,
+    pipelines::Pipelines,
     streams::Streams,
     system::tasks::Tasks,
     transport::{CloseReason, Transport},
@@ -27,6 +28,7 @@ pub(super) struct Goodbye {
     pub(super) shutdown: Shutdown,
     pub(super) functions: Functions,
     pub(super) groups: Groups,
+    pub(super) pipelines: Pipelines,
     pub(super) streams: Streams,
     pub(super) discovery: Discovery,
     pub(super) transport: Transport,
@@ -75,12 +77,14 @@ impl Goodbye {
             biased;
             () = self.shutdown.started() => {
                 let has_served = self.functions.withdraw();
+                self.pipelines.drain().await;
                 self.shutdown.drain().await;
                 self.leaving.cancelled().await;
                 has_served
             }
             () = self.leaving.cancelled() => {
                 self.shutdown.start();
+                self.pipelines.drain().await;
                 false
             }
         }

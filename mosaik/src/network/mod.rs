@@ -39,7 +39,8 @@ pub use self::{
 };
 use crate::{
     discovery::Discovery, functions::Functions, groups::Groups, inspect::Inspector,
-    lifecycle::Shutdown, streams::Streams, system::tasks::Tasks, tickets::Zones,
+    lifecycle::Shutdown, pipelines::Pipelines, streams::Streams, system::tasks::Tasks,
+    tickets::Zones,
 };
 pub use crate::{
     id::{NetworkId, PeerId},
@@ -80,6 +81,7 @@ pub struct Network {
     streams: Streams,
     functions: Functions,
     groups: Groups,
+    pipelines: Pipelines,
     inspector: Inspector,
     admission: Arc<admission::NetworkAdmission>,
     zones: Zones,
@@ -164,6 +166,12 @@ impl Network {
         &self.groups
     }
 
+    /// Pipelines: items that pass through functions into a group.
+    #[must_use]
+    pub fn pipelines(&self) -> &Pipelines {
+        &self.pipelines
+    }
+
     /// Introspection: what this node and its peers declare and do.
     #[must_use]
     pub fn inspector(&self) -> &Inspector {
@@ -231,7 +239,7 @@ impl Network {
     /// ends everything that was created from this node, tells the other nodes, and returns when no
     /// task of it is left. That usually takes a few milliseconds, and at most the [shutdown
     /// timeout](NetworkBuilder::with_shutdown_timeout). Calls and jobs in progress are cut off, unless
-    /// a [drain](Network::drain) has begun.
+    /// a [drain](Network::drain) has begun. The items of the node's pipelines get the time of a drain.
     ///
     /// Every item whose `send` has returned reaches the connected consumers, even if they read it
     /// later: their nodes buffer up to 32 MiB for each consumer. Delivery to a consumer is

@@ -28,6 +28,7 @@ use crate::{
     id::NetworkId,
     inspect::{InspectParts, Inspector},
     lifecycle::{Readiness, Shutdown},
+    pipelines::Pipelines,
     streams::{self, Streams, StreamsParts},
     system::{clock::Clock, disk::Disk, random::Random, tasks::Tasks},
     telemetry::{Meters, Sampler},
@@ -114,6 +115,7 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
         streams: subsystems.streams,
         functions: subsystems.functions,
         groups: subsystems.groups,
+        pipelines: subsystems.pipelines,
         inspector: subsystems.inspector,
         admission,
         tasks: node.tasks,
@@ -237,6 +239,7 @@ struct Subsystems {
     streams: Streams,
     functions: Functions,
     groups: Groups,
+    pipelines: Pipelines,
     inspector: Inspector,
 }
 
@@ -386,6 +389,9 @@ impl NodeContext {
             zones: zones.clone(),
         });
 
+        let pipelines =
+            Pipelines::new(&tasks, self.random.clone(), self.shutdown.clone(), telemetry.clone());
+
         let restores = &self.config.awaited_restores;
         let groups = Groups::start(GroupsParts {
             transport: transport.clone(),
@@ -413,11 +419,12 @@ impl NodeContext {
             streams: streams.clone(),
             functions: functions.clone(),
             groups: groups.clone(),
+            pipelines: pipelines.clone(),
             tasks: tasks.clone(),
             is_open: self.config.inspection,
         });
 
-        Subsystems { tasks, zones, streams, functions, groups, inspector }
+        Subsystems { tasks, zones, streams, functions, groups, pipelines, inspector }
     }
 
     /// Collects all that the node's shutdown acts on.
@@ -435,6 +442,7 @@ impl NodeContext {
             shutdown: self.shutdown.clone(),
             functions: subsystems.functions.clone(),
             groups: subsystems.groups.clone(),
+            pipelines: subsystems.pipelines.clone(),
             streams: subsystems.streams.clone(),
             discovery: discovery.clone(),
             transport: transport.clone(),

@@ -92,6 +92,7 @@ pub(crate) fn task(task: &'static str, ids: &SpanIds) -> Span {
         "streams" => span!("streams"),
         "functions" => span!("functions"),
         "groups" => span!("groups"),
+        "pipelines" => span!("pipelines"),
         "collections" => span!("collections"),
         "telemetry" => span!("telemetry"),
         "inspect" => span!("inspect"),
@@ -154,4 +155,16 @@ pub(crate) fn apply(ids: &SpanIds, index: u64, trace: &impl Display) -> Span {
 /// Returns the span in which a consumer handles a traced item.
 pub(crate) fn item(trace: &impl Display) -> Span {
     debug_span!(target: TRACE, parent: None, "streams.item", %trace)
+}
+
+/// Returns the span around an item of a pipeline at its source, over all stages and the end.
+pub(crate) fn pipeline_item(pipeline: &str, item: &impl Display, ids: &SpanIds) -> Span {
+    debug_span!(
+        target: TRACE,
+        "pipelines.item",
+        %pipeline,
+        %item,
+        network = field(ids.network),
+        node = field(ids.node),
+    )
 }

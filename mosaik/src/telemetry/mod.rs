@@ -42,6 +42,8 @@ pub(crate) enum Labels {
     Function,
     Group,
     GroupAndReason,
+    Pipeline,
+    PipelineAndReason,
 }
 
 impl Labels {
@@ -55,6 +57,8 @@ impl Labels {
             Self::Function => &["network", "function"],
             Self::Group => &["network", "group"],
             Self::GroupAndReason => &["network", "group", "reason"],
+            Self::Pipeline => &["network", "pipeline"],
+            Self::PipelineAndReason => &["network", "pipeline", "reason"],
         }
     }
 }
@@ -204,6 +208,17 @@ metrics! {
         "Attempts by this node to call a handler";
     CALLS_ANSWERED: Counter "mosaik.functions.calls.answered" Count Function
         "Calls by this node that a handler has answered";
+
+    PIPELINE_SUBMITTED: Counter "mosaik.pipelines.submitted" Count Pipeline
+        "Items that this source has taken";
+    PIPELINE_WINDOW: Gauge "mosaik.pipelines.window" Count Pipeline
+        "Unresolved items of this source";
+    PIPELINE_OLDEST: Gauge "mosaik.pipelines.oldest_seconds" Seconds Pipeline
+        "The age of the oldest unresolved item";
+    PIPELINE_RETRIES: Counter "mosaik.pipelines.retries" Count Pipeline
+        "Calls of stages that were repeated after an error";
+    PIPELINE_FAILURES: Counter "mosaik.pipelines.failures" Count PipelineAndReason
+        "Items that have failed, or whose outcome is unknown";
 
     GROUPS_ACTIVE: Gauge "mosaik.groups.active" Count Network
         "Groups that this node takes part in";

@@ -81,6 +81,10 @@ impl Reasons {
         *self.0.lock().entry(reason).or_default() += count;
     }
 
+    pub(crate) fn total(&self) -> u64 {
+        self.0.lock().values().sum()
+    }
+
     #[cfg(test)]
     pub(crate) fn counts(&self) -> Vec<(&'static str, u64)> {
         self.0.lock().clone().into_iter().collect()

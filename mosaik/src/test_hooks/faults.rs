@@ -57,6 +57,10 @@ pub enum Fault {
     SkipsComparison,
     /// A leader's digest stands against that of a majority.
     OverrulesMajority,
+    /// A pipeline's command times out while the group is offline, and is sent again.
+    ResendsAfterOffline,
+    /// A pipeline's result does not wait for the earlier items of its key.
+    SkipsKeyOrder,
 }
 
 impl Fault {
@@ -77,6 +81,9 @@ impl Fault {
         Self::SkipsComparison,
         Self::OverrulesMajority,
     ];
+
+    /// The faults of pipelines.
+    pub const OF_PIPELINES: [Self; 2] = [Self::ResendsAfterOffline, Self::SkipsKeyOrder];
 
     /// Its name on command lines.
     #[must_use]
@@ -103,6 +110,8 @@ impl Fault {
             Self::AnswersUnconfirmed => "answers-unconfirmed",
             Self::SkipsComparison => "skips-comparison",
             Self::OverrulesMajority => "overrules-majority",
+            Self::ResendsAfterOffline => "resends-after-offline",
+            Self::SkipsKeyOrder => "skips-key-order",
         }
     }
 
@@ -137,7 +146,8 @@ impl FromStr for Fault {
             .into_iter()
             .chain(Self::OF_DISKS)
             .chain(Self::OF_UPGRADES)
-            .chain(Self::OF_RESULTS);
+            .chain(Self::OF_RESULTS)
+            .chain(Self::OF_PIPELINES);
         let found = all.find(|fault| fault.name() == name);
         found.ok_or_else(|| UnknownFault(name.to_owned()))
     }

@@ -336,6 +336,11 @@ impl Transport {
         window.max((farthest * DEPARTURE_ROUND_TRIPS).min(LONGEST_DEPARTURE))
     }
 
+    /// Returns the time within which the connection to a killed peer ends.
+    pub(crate) fn detection_time(&self) -> Duration {
+        self.0.config.idle_timeout.saturating_add(self.0.config.keep_alive)
+    }
+
     /// Links that go up or down from now on.
     pub(crate) fn events(&self) -> broadcast::Receiver<LinkEvent> {
         self.0.events.subscribe()

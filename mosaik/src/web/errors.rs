@@ -13,6 +13,7 @@ use crate::{
     collections::{self, LockError, TxError},
     functions::CallError,
     groups::{CommandError, OnceError, OutboxError, QueryError, RequestRefusal, StateMachine},
+    pipelines::{ItemError, ItemFailure, SubmitError},
     transport::CloseReason,
 };
 
@@ -134,6 +135,28 @@ fn of_call<E>(error: &CallError<E>) -> Class {
     }
 }
 
+fn of_submit<T>(error: &SubmitError<T>) -> Class {
+    match error {
+        SubmitError::Stopping(_) => UNAVAILABLE,
+        SubmitError::Unusable(..) => DEFECT,
+    }
+}
+
+fn of_item<T>(error: &ItemError<T>) -> Class {
+    use ItemFailure::*;
+    match error {
+        ItemError::Failed { cause, .. } => match cause {
+            RetriesExhausted { .. } | Stopped => UNAVAILABLE,
+            Panicked { .. }
+            | HandlersLost { .. }
+            | Unsendable { .. }
+            | Command(_)
+            | SourcePanicked(_) => DEFECT,
+        },
+        ItemError::Unknown { .. } => NO_RESULT,
+    }
+}
+
 const fn of_refusal(refusal: RequestRefusal) -> Class {
     use RequestRefusal::*;
     match refusal {
@@ -182,4 +205,6 @@ responses! {
     [] LockError => of_lock,
     [] OutboxError => of_outbox,
     [E: fmt::Debug] CallError<E> => of_call,
+    [T] SubmitError<T> => of_submit,
+    [T] ItemError<T> => of_item,
 }

@@ -15,6 +15,7 @@ mod layers;
 mod metrics;
 mod networks;
 mod operating;
+mod pipelines;
 mod quorums;
 mod readme;
 mod services;

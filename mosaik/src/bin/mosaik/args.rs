@@ -65,9 +65,9 @@ pub enum Subcommand {
     Status,
     /// List the nodes of the network
     Peers,
-    /// Show what a node declares, with options and schemas; or the same for a group, with its members
+    /// Show what a node declares, with options and schemas; or the same for a group or a pipeline
     Describe {
-        /// The first digits of its id, a node's label `name`, or a group's name
+        /// The first digits of its id, a node's label `name`, or the name of a group or a pipeline
         #[arg(value_name = "PEER|GROUP")]
         name: String,
     },

@@ -1,16 +1,16 @@
-// The views that list one kind of subject: peers, streams, groups, functions or events.
+// The views that list one kind of subject: peers, streams, groups, functions, pipelines or events.
 
 import { h } from "./dom.js";
 import { UNKNOWN, age, bytesRate, integer, largest, latency, nameOf, rate, shortId, sum } from "./format.js";
 import { search } from "./route.js";
 import { peerName, rolesOf, store } from "./store.js";
 import {
-	errorsOf, eventList, groupLeader, groupState, groupVersion, link, nothing, paged, peerBadges, sparkline, stateName,
-	table, tolerance,
+	badge, errorCount, errorsOf, eventList, groupLeader, groupState, groupVersion, link, nothing, paged, peerBadges,
+	peerLink, sparkline, stateName, table, tolerance,
 } from "./widgets.js";
 
 /** @import { Column } from "./widgets.js" */
-/** @import { Group, Peer } from "./store.js" */
+/** @import { Group, Peer, Pipeline } from "./store.js" */
 
 /**
  * @template {{id: string}} T
@@ -111,6 +111,37 @@ export function functionsView() {
 		{ title: "Calls", style: "number", cell: ({ handlers }) => rate(sum(handlers.map((handler) => handler.rate))) },
 		{ title: "Errors", style: "number", cell: (remote) => errorsOf(remote, "returned") },
 		{ title: "Failed", style: "minor number", cell: (remote) => errorsOf(remote, "failed") },
+	]);
+}
+
+/** @param {Pipeline} pipeline */
+function pipelinePath({ stages, group }) {
+	const steps = stages.map((stage) => link("function", stage.id, stage.name));
+	if (group) steps.push(link("group", ...group));
+	return steps.flatMap((step, at) => (at === 0 ? [step] : [" → ", step]));
+}
+
+/** @param {Pipeline} pipeline */
+function pipelineWait({ stages, waits_for, is_stalled, unusable }) {
+	const missing = stages.find((stage) => stage.handlers === 0);
+	if (unusable) return [badge("unusable", "bad"), ` ${unusable}`];
+	if (is_stalled) return [badge("stalled", "bad"), ` ${waits_for}`];
+	if (missing) return [badge("no handler", "bad"), ` ${missing.name}`];
+	return waits_for ?? UNKNOWN;
+}
+
+export function pipelinesView() {
+	const all = store.pipelines.map((pipeline, at) => ({ ...pipeline, id: String(at) }));
+	const pipelines = search(all, ({ name, source, stages }) => [name, peerName(source), ...stages.map(nameOf)]);
+	return list("pipelines", pipelines, [
+		{ title: "Pipeline", cell: (pipeline) => pipeline.name },
+		{ title: "Source", style: "minor", cell: (pipeline) => peerLink(pipeline.source) },
+		{ title: "Path", style: "minor wrapped", cell: pipelinePath },
+		{ title: "Waits for", style: "wide wrapped", cell: pipelineWait },
+		{ title: "Window", style: "number", cell: (pipeline) => integer(pipeline.window) },
+		{ title: "Oldest", style: "extra number", cell: ({ oldest_ms }) => `${integer(Math.floor(oldest_ms / 1000))} s` },
+		{ title: "Retries", style: "extra number", cell: (pipeline) => integer(pipeline.retries) },
+		{ title: "Failed", style: "minor number", cell: (pipeline) => errorCount(pipeline.failed) },
 	]);
 }
 

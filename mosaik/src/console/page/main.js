@@ -4,7 +4,9 @@ import { details, feedUrl } from "./details.js";
 import { byId, h, render } from "./dom.js";
 import { feed, follow } from "./feeds.js";
 import { integer, shortId } from "./format.js";
-import { catalogView, collections, collectionsView, eventsView, functionsView, groupsView, streamsView } from "./lists.js";
+import {
+	catalogView, collections, collectionsView, eventsView, functionsView, groupsView, pipelinesView, streamsView,
+} from "./lists.js";
 import { linkTo, readRoute, route, setQuery } from "./route.js";
 import { connect, peerName, store } from "./store.js";
 import { startTheme } from "./theme.js";
@@ -24,6 +26,7 @@ const VIEWS = {
 	groups: { title: "Groups", draw: groupsView, items: () => store.groups, hint: "name, id, kind or state" },
 	collections: { title: "Collections", draw: collectionsView, items: collections, hint: "name, id, kind or state" },
 	functions: { title: "Functions", draw: functionsView, items: () => store.functions, hint: "name or id" },
+	pipelines: { title: "Pipelines", draw: pipelinesView, items: () => store.pipelines, hint: "name, source or stage" },
 	events: { title: "Events", draw: eventsView, hint: "kind or text" },
 };
 

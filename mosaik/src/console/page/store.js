@@ -27,6 +27,9 @@ import { compareText, nameOf, shortId } from "./format.js";
  * @typedef {{peer: string, returned: number | null, failed: number}} HandlerErrors
  * @typedef {{id: string, name: string | null, handlers: PeerRate[], callers: string[],
  *   errors: HandlerErrors[]}} RemoteFunction
+ * @typedef {{source: string, name: string, stages: {id: string, name: string, handlers: number}[],
+ *   group: [string, string] | null, window: number, oldest_ms: number, waits_for: string | null,
+ *   is_stalled: boolean, unusable: string | null, submitted: number, retries: number, failed: number}} Pipeline
  * @typedef {{seq: number, time_ms: number, kind: string, text: string}} LogEvent
  * @typedef {{kind: "stream" | "group" | "function", id: string, name: string, role: string}} Role
  */
@@ -48,6 +51,7 @@ export const store = {
 	streams: /** @type {Stream[]} */ ([]),
 	groups: /** @type {Group[]} */ ([]),
 	functions: /** @type {RemoteFunction[]} */ ([]),
+	pipelines: /** @type {Pipeline[]} */ ([]),
 	log: /** @type {LogEvent[]} */ ([]),
 	/** The latest rates of each stream, by its id. */
 	history: /** @type {Map<string, number[]>} */ (new Map()),
@@ -78,6 +82,9 @@ const receivers = {
 	},
 	groups(groups) {
 		store.groups = sortByName(groups);
+	},
+	pipelines(pipelines) {
+		store.pipelines = pipelines;
 	},
 	functions(functions) {
 		store.functions = sortByName(functions);

@@ -155,7 +155,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
             self.contract.enter::<Req, Res>(&self.functions.0.zones);
         let name = self.contract.name(id);
         let intent = self.contract.intent();
-        let Contract { require, of_handlers, .. } = self.contract;
+        let Contract { require, of_handlers, of_callers, .. } = self.contract;
 
         let inner = &self.functions.0;
         let former_handlers = former_id.map(|id| inner.discovery.function_peers(id));
@@ -166,7 +166,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
             max_probed: usize::MAX,
             conditions: HandlerRequirements {
                 name: name.clone(),
-                require,
+                require: require.clone(),
                 validators: of_handlers.clone(),
                 preferences: self.preferences.at(inner.transport.id()),
             },
@@ -188,7 +188,9 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
             schema,
             call_timeout: self.call_timeout,
             is_idempotent: self.is_idempotent,
+            require,
             validators: of_handlers,
+            needs_ticket: !of_callers.is_empty(),
             meter,
             ..CallerState::new::<Req, Res, E>(self.functions, id, name, zone, known)
         };

@@ -54,6 +54,11 @@ impl Drop for HandlerLoadGuard<'_> {
 }
 
 impl HandlerCandidate {
+    /// Creates a candidate that the catalog does not list.
+    pub(super) fn last_choice(entry: PeerEntry) -> Self {
+        Self { entry, rank: usize::MAX, is_listed: false, distance: NOISE, calls: Arc::default() }
+    }
+
     pub(super) fn begin(&self) -> HandlerLoadGuard<'_> {
         self.calls.fetch_add(1, Ordering::Relaxed);
         HandlerLoadGuard(&self.calls)

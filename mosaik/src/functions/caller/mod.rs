@@ -9,6 +9,7 @@ pub(super) mod resolution;
 mod responses;
 mod route;
 mod search;
+pub(super) mod stage;
 
 use std::{fmt, marker::PhantomData, sync::Arc, time::Duration};
 

@@ -17,8 +17,9 @@ use super::{
 };
 use crate::{
     discovery::PeerEntry,
+    eligibility::Require,
     functions::{
-        Functions,
+        Functions, ItemAttempt,
         access::HandlerAccess,
         budget::SHORT_BYTES,
         contract::Validators,
@@ -42,7 +43,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 /// The longest such pause.
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// The cap on timeouts: a century, in effect unlimited.
-const LONGEST_CALL: Duration = Duration::from_secs(100 * 365 * 86_400);
+pub(super) const LONGEST_CALL: Duration = Duration::from_secs(100 * 365 * 86_400);
 /// The most exchanges about types in one attempt. Two suffice, unless the handler changes meanwhile.
 const MAX_TYPE_EXCHANGES: usize = 4;
 
@@ -66,7 +67,10 @@ pub(in crate::functions) struct CallerState {
     pub(in crate::functions) is_idempotent: bool,
     /// The treatment of a request's fields that the handler lacks.
     pub(in crate::functions) fidelity: Fidelity,
+    pub(super) require: Vec<Require>,
     pub(in crate::functions) validators: Validators,
+    /// True if only callers with a ticket may see its responses.
+    pub(super) needs_ticket: bool,
     /// The trust zone in which the function is.
     pub(in crate::functions) zone: Option<&'static ZoneLabel>,
     pub(super) meter: Arc<CallerMeter>,
@@ -99,9 +103,14 @@ pub(super) struct Search {
     peer: Option<PeerId>,
     /// The context that each attempt sends.
     trace: Option<TraceContext>,
+    item: Option<ItemAttempt>,
 }
 
 impl Search {
+    pub(super) fn of_item(item: ItemAttempt, trace: Option<TraceContext>) -> Self {
+        Self { item: Some(item), trace, ..Self::default() }
+    }
+
     pub(super) fn may_try(&self, peer: &PeerId) -> bool {
         !self.attempted.contains(peer) && self.only.is_none_or(|only| only == *peer)
     }
@@ -114,7 +123,7 @@ impl Search {
 }
 
 /// The failure of an attempt at one peer.
-enum CallAttemptError {
+pub(super) enum CallAttemptError {
     /// The function was not called, so another peer can be tried.
     Passed(HandlerSkipReason),
     /// The function may have been called.
@@ -187,7 +196,9 @@ impl CallerState {
             call_timeout: functions.0.config.call_timeout,
             is_idempotent: false,
             fidelity: Fidelity::Lossy,
+            require: Vec::new(),
             validators: Vec::new(),
+            needs_ticket: false,
             zone,
             meter: Arc::new(CallerMeter::new(id, None)),
         }
@@ -321,7 +332,7 @@ impl CallerState {
     }
 
     /// Calls one handler. The request is sent again only if the function cannot have run.
-    async fn attempt(
+    pub(super) async fn attempt(
         &self,
         candidate: &HandlerCandidate,
         request: &Bytes,
@@ -362,7 +373,7 @@ impl CallerState {
 
             let sent = Instant::now();
             let left = deadline.saturating_duration_since(sent);
-            let head = self.head(peer, &request, search.trace.as_ref(), left).to_bytes();
+            let head = self.head(peer, &request, search, left).to_bytes();
             let error = match round_trip(opened, &head, request.body.clone()).await {
                 Ok((exchange, response)) => {
                     let Some((CallResponseKind::OtherTypes, theirs)) =
@@ -420,11 +431,11 @@ impl CallerState {
         Err(CallAttemptError::Passed(HandlerSkipReason::OtherTypes(SAME_VERSION.to_owned())))
     }
 
-    fn head(
+    pub(super) fn head(
         &self,
         peer: &PeerEntry,
         request: &PreparedRequest,
-        trace: Option<&TraceContext>,
+        search: &Search,
         left: Duration,
     ) -> CallHeader {
         let function = match self.former_id {
@@ -437,14 +448,15 @@ impl CallerState {
             types: request.types,
             wait_ms: u64::try_from(left.as_millis()).unwrap_or(u64::MAX).saturating_add(1),
             length: request.body.len() as u64,
-            trace: trace.cloned(),
+            trace: search.trace.clone(),
+            item: search.item,
             unusable: request.refusal.as_ref().map(|(digest, _)| *digest),
         }
     }
 }
 
 /// Sends a request, and receives the first message of its response.
-async fn round_trip(
+pub(super) async fn round_trip(
     opened: Result<Exchange, OpenError>,
     head: &[u8],
     body: Bytes,

@@ -7,7 +7,10 @@ use std::{
 
 use tokio::time::timeout;
 
-use super::group::{CommandSender, SyncFuture};
+use super::{
+    group::{CommandSender, SyncFuture},
+    link::CommandMode,
+};
 use crate::{
     functions::PeerCaller,
     groups::{
@@ -104,7 +107,7 @@ impl<M: StateMachine> Client<M> {
     + Sync
     + 'static
     + use<M> {
-        self.sender().execute(command, None)
+        self.sender().execute(command, CommandMode::Plain)
     }
 
     /// Like [`Group::execute_once`](crate::groups::Group::execute_once).
@@ -120,7 +123,7 @@ impl<M: StateMachine> Client<M> {
     + Sync
     + 'static
     + use<M, K> {
-        self.sender().execute(command, Some(&key.into()))
+        self.sender().execute(command, CommandMode::Once(&key.into()))
     }
 
     /// Like [`Group::execute_many`](crate::groups::Group::execute_many).

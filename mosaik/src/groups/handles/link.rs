@@ -17,7 +17,7 @@ pub trait GroupLink: Clone + fmt::Debug + Send + Sync + 'static {
     type Machine: StateMachine;
 
     #[doc(hidden)]
-    fn __route(&self) -> (GroupRoute<Self::Machine>, Option<&OnceKey>);
+    fn __route(&self) -> (GroupRoute<Self::Machine>, CommandMode<'_>);
 }
 
 #[doc(hidden)]
@@ -27,6 +27,16 @@ pub enum GroupRoute<M: StateMachine> {
     Member(Group<M>),
     #[debug("{_0:?}")]
     Client(Client<M>),
+}
+
+/// The way in which a link queues its commands.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub enum CommandMode<'a> {
+    Plain,
+    Once(&'a OnceKey),
+    /// At once, and without a deadline.
+    Unbounded,
 }
 
 impl<M: StateMachine> GroupRoute<M> {
@@ -46,24 +56,24 @@ pub struct WithKey<M: StateMachine>(GroupRoute<M>, OnceKey);
 impl<M: StateMachine> GroupLink for Group<M> {
     type Machine = M;
 
-    fn __route(&self) -> (GroupRoute<M>, Option<&OnceKey>) {
-        (GroupRoute::Member(self.clone()), None)
+    fn __route(&self) -> (GroupRoute<M>, CommandMode<'_>) {
+        (GroupRoute::Member(self.clone()), CommandMode::Plain)
     }
 }
 
 impl<M: StateMachine> GroupLink for Client<M> {
     type Machine = M;
 
-    fn __route(&self) -> (GroupRoute<M>, Option<&OnceKey>) {
-        (GroupRoute::Client(self.clone()), None)
+    fn __route(&self) -> (GroupRoute<M>, CommandMode<'_>) {
+        (GroupRoute::Client(self.clone()), CommandMode::Plain)
     }
 }
 
 impl<M: StateMachine> GroupLink for WithKey<M> {
     type Machine = M;
 
-    fn __route(&self) -> (GroupRoute<M>, Option<&OnceKey>) {
-        (self.0.clone(), Some(&self.1))
+    fn __route(&self) -> (GroupRoute<M>, CommandMode<'_>) {
+        (self.0.clone(), CommandMode::Once(&self.1))
     }
 }
 

@@ -14,7 +14,11 @@ pub use super::{
     group::Group,
     link::GroupLink,
 };
-use super::{builder::SetGroupOptions, group::CommandSender, link::GroupRoute};
+use super::{
+    builder::SetGroupOptions,
+    group::CommandSender,
+    link::{CommandMode, GroupRoute},
+};
 pub use crate::{
     groups::{
         health::status::GroupFailure,
@@ -204,11 +208,11 @@ pub fn outbox<L: GroupLink, O: OutboxType>(link: &L, position: usize) -> OutboxH
 
 /// Executes a command. `reply` extracts its response from the enum of all responses.
 pub fn command<M: StateMachine, R: 'static>(
-    (route, key): (GroupRoute<M>, Option<&OnceKey>),
+    (route, mode): (GroupRoute<M>, CommandMode<'_>),
     command: M::Command,
     reply: fn(M::Response) -> Option<R>,
 ) -> impl Future<Output = Result<R, CommandError<M>>> + Send + Sync + 'static + use<M, R> {
-    let committed = CommandSender::<M>::new(route.core().clone()).execute(command, key);
+    let committed = CommandSender::<M>::new(route.core().clone()).execute(command, mode);
     async move {
         let committed = committed.await?;
         let index = committed.index();
@@ -218,7 +222,7 @@ pub fn command<M: StateMachine, R: 'static>(
 
 /// Runs a linearizable query. `answer` extracts its result from the enum of all results.
 pub fn query<M: StateMachine, R: 'static>(
-    (route, _): (GroupRoute<M>, Option<&OnceKey>),
+    (route, _): (GroupRoute<M>, CommandMode<'_>),
     query: M::Query,
     answer: fn(M::QueryResult) -> Option<R>,
 ) -> impl Future<Output = Result<R, QueryError<M>>> + Send + Sync + 'static + use<M, R> {

@@ -15,8 +15,9 @@ pub use self::{
 };
 use super::{InspectError, Inspector, Survey};
 use crate::{
-    discovery::PeerEntry,
+    discovery::{Catalog, PeerEntry},
     id::{PeerId, Tag, UniqueId},
+    pipelines::PipelineReport,
 };
 
 /// The nodes of a network, and its streams, functions and groups in the order of their names.
@@ -33,6 +34,19 @@ pub struct Overview {
     pub groups: Vec<GroupOverview>,
     /// The functions.
     pub functions: Vec<FunctionOverview>,
+    /// The pipelines, once for each source.
+    pub pipelines: Vec<PipelineOverview>,
+}
+
+/// A pipeline at one source.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct PipelineOverview {
+    /// The node that submits the items.
+    pub source: PeerId,
+    /// Its path and state.
+    #[serde(flatten)]
+    pub report: PipelineReport,
 }
 
 /// One node.
@@ -78,6 +92,7 @@ impl Inspector {
             streams: traffic::streams(&catalog, survey),
             groups: groups::groups(&catalog, survey),
             functions: traffic::functions(&catalog, survey),
+            pipelines: pipelines(&catalog, survey),
         }
     }
 
@@ -106,6 +121,17 @@ impl Inspector {
             unready: health.map(|health| health.unready.clone()).unwrap_or_default(),
         }
     }
+}
+
+fn pipelines(catalog: &Catalog, survey: &Survey) -> Vec<PipelineOverview> {
+    let mut all = Vec::new();
+    for (source, node) in survey.reports().filter(|(peer, _)| catalog.get(peer).is_some()) {
+        all.extend(
+            node.pipelines.iter().map(|report| PipelineOverview { source, report: report.clone() }),
+        );
+    }
+    all.sort_by(|a, b| (&a.report.name, a.source).cmp(&(&b.report.name, b.source)));
+    all
 }
 
 /// Rounds to one decimal.

@@ -27,6 +27,7 @@ use crate::{
     functions::Functions,
     groups::{Groups, handles::untyped::CallTypes},
     id::PeerId,
+    pipelines::Pipelines,
     schema::declaration::{Declarations, SchemaChoice},
     streams::Streams,
     system::tasks::Tasks,
@@ -59,6 +60,7 @@ pub(crate) struct InspectParts {
     pub(crate) streams: Streams,
     pub(crate) functions: Functions,
     pub(crate) groups: Groups,
+    pub(crate) pipelines: Pipelines,
     pub(crate) tasks: Tasks,
     /// False if peers may only ping.
     pub(crate) is_open: bool,
@@ -257,6 +259,7 @@ impl InspectServer {
             members: groups.member_reports(declarations),
             health: Some(NodeHealthReport { unready: groups.readiness().reasons(), connected }),
             departed: Default::default(),
+            pipelines: self.parts.pipelines.reports(),
             client_outages: groups.client_outages(),
             dry_runs: self.parts.discovery.ticket_refusals().dry_runs.records(),
             rotations: transport

@@ -9,6 +9,7 @@ use super::*;
 use crate::{
     collections::{self, CollectionConfig, Map, Once, Set, UnboundedPriorityQueue, WorkQueue},
     functions::Caller,
+    pipelines::{End, Pipeline},
     tickets::SharedKey,
 };
 
@@ -80,6 +81,17 @@ async fn use_functions(a: &Network, b: &Network) -> Handles {
     Box::new((handler, caller))
 }
 
+/// An item that fails.
+async fn use_pipelines(a: &Network, b: &Network) -> Handles {
+    let handler = a.functions().handler().with_function_id("broken");
+    let handler = handler.serve(|_: u8, _| async { Err::<u8, ()>(()) }).unwrap();
+    let caller: Caller<u8, u8> = b.functions().caller().with_function_id("broken").build();
+    let builder = b.pipelines().builder("numbers").with_retry_for(Duration::ZERO);
+    let pipeline: Pipeline<u8, u8> = builder.open(End::function(caller));
+    pipeline.submit(1).await.unwrap().await.unwrap_err();
+    Box::new((handler, pipeline))
+}
+
 /// A collection of each kind, one that fails, and a change of membership.
 async fn use_collections(a: &Network, b: &Network) -> Handles {
     let map = Map::<u8, u8>::new(a, "map");
@@ -113,6 +125,7 @@ async fn every_metric_of_the_table_is_emitted() {
             refuse_in_transport(&a, &b),
             use_streams(&a, &b),
             use_functions(&a, &b),
+            use_pipelines(&a, &b),
             use_collections(&a, &b),
         )
     };

@@ -1,6 +1,6 @@
 //! `describe`.
 
-use std::{collections::BTreeSet, io};
+use std::{collections::BTreeSet, io, time::Duration};
 
 use anyhow::{Context, anyhow};
 use mosaik::{
@@ -9,6 +9,7 @@ use mosaik::{
         Declaration, MemberReport, NodeReport, OutboxReport, ServicesReport, TypeReport,
         UpgradeOverview,
     },
+    pipelines::PipelineReport,
     primitives::ShortFmtExt,
 };
 use serde_json::json;
@@ -27,6 +28,18 @@ pub async fn run(observer: &Observer, name: &str, out: &Output) -> anyhow::Resul
     };
 
     let overview = observer.overview_with_notes(&observer.survey().await, out);
+    let sources =
+        Vec::from_iter(overview.pipelines.iter().filter(|source| source.report.name == name));
+    if !sources.is_empty()
+        && overview.groups.iter().all(|group| group.name.as_deref() != Some(name))
+    {
+        return Ok(out.either(&sources, || {
+            sources
+                .iter()
+                .try_for_each(|source| pipeline(observer, source.source, &source.report, out))
+        })?);
+    }
+
     let group =
         select::group(&overview, name).map_err(|error| anyhow!("{no_peer}. Also, {error}"))?;
     let member = group.reported_by.with_context(|| format!("no member of {name} has reported"))?;
@@ -119,10 +132,43 @@ fn parts(observer: &Observer, peer: PeerId, report: &NodeReport, out: &Output) -
         section("calls", &caller.declaration, &state, out)?;
     }
 
+    for source in &report.pipelines {
+        out.line("")?;
+        pipeline(observer, peer, source, out)?;
+    }
+
     for member in &report.members {
         membership(observer, peer, member, out)?;
     }
     Ok(())
+}
+
+/// Prints a pipeline at one source.
+fn pipeline(
+    observer: &Observer,
+    source: PeerId,
+    report: &PipelineReport,
+    out: &Output,
+) -> io::Result<()> {
+    let PipelineReport { name, window, submitted, retries, failed, .. } = report;
+    out.parts([
+        "pipeline ".into(),
+        Tone::Bold.of(name),
+        format!(" on {}", observer.title(&source)).into(),
+    ])?;
+
+    detail("path", &report.path(), out)?;
+    let handlers = report.stages.iter().map(|stage| format!("{}: {}", stage.name, stage.handlers));
+    detail("handlers", &list(handlers), out)?;
+
+    let state =
+        format!("window: {window}, submitted: {submitted}, retries: {retries}, failed: {failed}");
+    detail("state", &state, out)?;
+    if let Some(waits_for) = &report.waits_for {
+        let age = time(Duration::from_millis(report.oldest_ms));
+        detail("oldest", &format!("{age}; waits for {waits_for}"), out)?;
+    }
+    detail("unusable", report.unusable.as_deref().unwrap_or_default(), out)
 }
 
 /// Prints a node's part in one group.

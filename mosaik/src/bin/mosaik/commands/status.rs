@@ -3,21 +3,23 @@
 use std::{io, process::ExitCode};
 
 use anyhow::ensure;
-use mosaik::inspect::{GroupOverview, GroupStatus, MemberOverview, MemberRole, MemberStatus};
+use mosaik::inspect::{
+    GroupOverview, GroupStatus, MemberOverview, MemberRole, MemberStatus, PipelineOverview,
+};
 use serde_json::json;
 
 use super::groups;
 use crate::{
-    doctor::{self, Severity},
+    doctor::{self, Finding, Severity},
     observer::{Observer, is_command},
     output::{Output, Styled, Tone},
     select,
 };
 
-/// The exit code if all groups serve, but one lacks a member, or a node is not ready.
+/// The exit code if all groups serve, but one lacks a member, a node is not ready, or a pipeline waits.
 const DEGRADED: u8 = 3;
-/// The most groups and findings on the screen.
-const MAX_GROUPS: usize = 10;
+/// The most groups or pipelines, and the most findings on the screen.
+const MAX_ROWS: usize = 10;
 const MAX_FINDINGS: usize = 5;
 
 pub async fn run(observer: &Observer, out: &Output) -> anyhow::Result<ExitCode> {
@@ -34,7 +36,10 @@ pub async fn run(observer: &Observer, out: &Output) -> anyhow::Result<ExitCode> 
     let has_problem = findings.iter().any(|finding| finding.status == Severity::Problem);
     let (verdict, tone, code) = if has_problem {
         ("broken", Tone::Bad, ExitCode::FAILURE)
-    } else if unready > 0 || overview.groups.iter().any(lacks_member) {
+    } else if unready > 0
+        || overview.groups.iter().any(lacks_member)
+        || findings.iter().any(Finding::is_of_pipeline)
+    {
         ("degraded", Tone::Warning, DEGRADED.into())
     } else {
         ("healthy", Tone::Good, ExitCode::SUCCESS)
@@ -46,8 +51,7 @@ pub async fn run(observer: &Observer, out: &Output) -> anyhow::Result<ExitCode> 
     });
     let online = all.iter().filter(|group| group.status == GroupStatus::Online).count();
 
-    let value =
-        json!({ "status": verdict, "peers": overview.peers, "groups": all, "findings": findings });
+    let value = json!({ "status": verdict, "peers": overview.peers, "groups": all, "pipelines": overview.pipelines, "findings": findings });
     out.either(&value, || {
         let nodes = overview.peers.len();
         let count = all.len();
@@ -63,10 +67,20 @@ pub async fn run(observer: &Observer, out: &Output) -> anyhow::Result<ExitCode> 
         ])?;
 
         if count > 0 {
-            let rows = all.iter().take(MAX_GROUPS).map(|group| row(observer, group));
+            let rows = all.iter().take(MAX_ROWS).map(|group| row(observer, group));
             out.table(&["group", "state", "leader", "voters online", "tolerates"], rows.collect())?;
         }
-        print_rest(count.saturating_sub(MAX_GROUPS), "groups", out)?;
+        print_rest(count.saturating_sub(MAX_ROWS), "groups", out)?;
+
+        if !overview.pipelines.is_empty() {
+            let rows = overview
+                .pipelines
+                .iter()
+                .take(MAX_ROWS)
+                .map(|pipeline| pipeline_row(observer, pipeline));
+            out.table(&["pipeline", "source", "window", "retries", "failed"], rows.collect())?;
+        }
+        print_rest(overview.pipelines.len().saturating_sub(MAX_ROWS), "topology", out)?;
 
         findings.iter().take(MAX_FINDINGS).try_for_each(|finding| doctor::print(finding, out))?;
         print_rest(findings.len().saturating_sub(MAX_FINDINGS), "doctor", out)
@@ -84,6 +98,13 @@ fn row(observer: &Observer, group: &GroupOverview) -> Vec<Styled> {
         format!("{} of {}", group.members.iter().filter(is_up).count(), group.votes).into(),
         groups::tolerance(group),
     ]
+}
+
+fn pipeline_row(observer: &Observer, pipeline: &PipelineOverview) -> Vec<Styled> {
+    let report = &pipeline.report;
+    let mut cells = vec![Tone::Bold.of(&report.name), observer.title(&pipeline.source).into()];
+    cells.extend([report.window, report.retries, report.failed].map(|count| Tone::Plain.of(count)));
+    cells
 }
 
 /// Names the command that lists the lines which are left out, if there are any.

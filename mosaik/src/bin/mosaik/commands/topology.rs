@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, io};
 
 use mosaik::{
     PeerId, UniqueId,
-    inspect::{MemberRole, Overview},
+    inspect::{MemberRole, Overview, PipelineOverview},
 };
 
 use crate::{
@@ -21,6 +21,7 @@ enum VertexKind {
     Stream,
     Group,
     Function,
+    Pipeline,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,7 +32,7 @@ struct Vertex {
     key: String,
 }
 
-#[derive(Debug)]
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Edge {
     from: Vertex,
     to: Vertex,
@@ -60,7 +61,7 @@ fn node(observer: &Observer, peer: &PeerId) -> Vertex {
     }
 }
 
-/// Returns the vertex of a stream, a group or a function.
+/// Returns the vertex of a stream, a group, a function or a pipeline.
 fn hub(kind: VertexKind, word: &str, id: &UniqueId, name: &Option<String>) -> Vertex {
     let title = format!("{word} {}", select::name(id, name));
     Vertex { kind, title, key: format!("h{}{:.16}", kind as u8, id.to_string()) }
@@ -116,6 +117,37 @@ fn edges(observer: &Observer, overview: &Overview) -> Vec<Edge> {
         }
     }
 
+    edges.extend(pipeline_edges(observer, overview));
+    edges
+}
+
+/// Connects each source to its pipeline, and the pipeline to each of its steps.
+fn pipeline_edges(observer: &Observer, overview: &Overview) -> BTreeSet<Edge> {
+    let mut edges = BTreeSet::new();
+    for PipelineOverview { source, report, .. } in &overview.pipelines {
+        let id = UniqueId::from(report.name.as_str());
+        let pipeline = hub(VertexKind::Pipeline, "pipeline", &id, &Some(report.name.clone()));
+        let label = match &report.waits_for {
+            Some(waits_for) if report.is_stalled => {
+                format!("{}; waits for {waits_for}", report.path())
+            }
+            _ => report.path(),
+        };
+        edges.insert(Edge { from: node(observer, source), to: pipeline.clone(), label });
+
+        let stages = report.stages.iter().map(|stage| {
+            hub(VertexKind::Function, "function", &stage.id, &Some(stage.name.clone()))
+        });
+        let group = report.group.as_ref().map(|(id, name)| {
+            match overview.groups.iter().find(|group| group.id == *id) {
+                Some(group) => hub(VertexKind::Group, &group.kind, id, &group.name),
+                None => hub(VertexKind::Group, "group", id, &Some(name.clone())),
+            }
+        });
+        for (to, number) in stages.chain(group).zip(1..) {
+            edges.insert(Edge { from: pipeline.clone(), to, label: format!("step {number}") });
+        }
+    }
     edges
 }
 
@@ -147,6 +179,7 @@ fn dot(vertices: &BTreeSet<Vertex>, edges: &[Edge], out: &Output) -> io::Result<
             VertexKind::Stream => "cds",
             VertexKind::Group => "cylinder",
             VertexKind::Function => "ellipse",
+            VertexKind::Pipeline => "hexagon",
         };
         out.line(format_args!("  {key} [label=\"{}\", shape={shape}];", quoted(title)))?;
     }
@@ -179,6 +212,7 @@ fn mermaid(vertices: &BTreeSet<Vertex>, edges: &[Edge], out: &Output) -> io::Res
             VertexKind::Stream => (">", "]"),
             VertexKind::Group => ("[(", ")]"),
             VertexKind::Function => ("([", "])"),
+            VertexKind::Pipeline => ("{{", "}}"),
         };
         out.line(format_args!("  {key}{open}\"{}\"{close}", quoted(title)))?;
     }

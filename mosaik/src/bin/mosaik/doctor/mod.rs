@@ -3,6 +3,7 @@
 mod access;
 mod machine;
 mod peers;
+mod pipelines;
 mod results;
 mod services;
 mod settings;
@@ -48,6 +49,10 @@ pub struct Finding {
 }
 
 impl Finding {
+    pub fn is_of_pipeline(&self) -> bool {
+        self.check == pipelines::CHECK
+    }
+
     fn ok(check: &'static str, text: impl Display) -> Self {
         Self { check, status: Severity::Ok, text: text.to_string(), advice: None }
     }

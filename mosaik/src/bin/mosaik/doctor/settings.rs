@@ -44,14 +44,15 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         .chain(checks.upgrades())
         .chain(checks.levels())
         .chain(tolerated.map(|text| Finding::ok("quorum", text)));
-    all.chain(super::time::check(observer, survey))
+    all.chain(super::pipelines::check(observer, &checks.overview.pipelines))
+        .chain(super::time::check(observer, survey))
         .chain(super::size::check(&checks.overview.groups))
         .chain(super::services::check(&checks.overview.groups))
         .chain(checks.risks())
         .collect()
 }
 
-/// Returns the findings about groups and readiness alone.
+/// Returns the findings about groups, pipelines and readiness alone.
 pub fn health(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     // A member that has started with a very wrong clock is unknown to its leader.
     let skew = observer
@@ -65,6 +66,7 @@ pub fn health(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     checks
         .groups()
         .into_iter()
+        .chain(super::pipelines::check(observer, &checks.overview.pipelines))
         .chain(skew)
         .chain(checks.upgrades())
         .chain(checks.levels())

@@ -6,7 +6,7 @@ use super::Group;
 use crate::{
     groups::{
         GroupCaller,
-        handles::{error::CommandError, pending::Pending},
+        handles::{error::CommandError, link::CommandMode, pending::Pending},
         member::{
             caller::{CallAbort, InvalidCall, StartedCall},
             calls::{CallOutcome, EncodedCall, Kind, OnceKey},
@@ -45,7 +45,7 @@ impl<M: StateMachine> Group<M> {
     + Sync
     + 'static
     + use<M> {
-        self.sender().execute(command, None)
+        self.sender().execute(command, CommandMode::Plain)
     }
 
     /// Like [`Group::execute`], but the group applies the command once for this [key](OnceKey), and
@@ -62,7 +62,7 @@ impl<M: StateMachine> Group<M> {
     + Sync
     + 'static
     + use<M, K> {
-        self.sender().execute(command, Some(&key.into()))
+        self.sender().execute(command, CommandMode::Once(&key.into()))
     }
 
     /// Executes a batch of commands atomically: all in order with nothing in between, or none. A
@@ -151,10 +151,16 @@ impl<M: StateMachine> CommandSender<M> {
     pub(crate) fn execute(
         self,
         command: M::Command,
-        key: Option<&OnceKey>,
+        mode: CommandMode<'_>,
     ) -> impl Future<Output = Result<Committed<M::Response>, CommandError<M>>> + Send + Sync + use<M>
     {
-        let started = self.submit_one(&command, key, Kind::Execute);
+        let (key, kind) = match mode {
+            CommandMode::Plain => (None, Kind::Execute),
+            CommandMode::Once(key) => (Some(key), Kind::Execute),
+            CommandMode::Unbounded => (None, Kind::Unbounded),
+        };
+
+        let started = self.submit_one(&command, key, kind);
         async move {
             let (index, reply) = self.wait_applied(started, 1, || vec![command]).await?;
             let response = self.within_zone(|| reply.decode()).ok().filter(round_trips);

@@ -141,8 +141,23 @@ pub(crate) enum Kind {
     /// Like `Execute`, but a timeout is never reported as `Lagging`, so the caller can resume
     /// waiting for the response even if the command is already committed.
     Response,
+    /// Like `Response`, without a deadline, and even a full queue takes the call. So no later call can
+    /// overtake it. Its caller must limit the number of such calls.
+    Unbounded,
     /// Once the leader has appended them.
     Feed,
+}
+
+impl Kind {
+    pub(super) fn has_deadline(self) -> bool {
+        #[cfg(any(test, feature = "faults"))]
+        if crate::test_hooks::faults::is_present(
+            crate::test_hooks::faults::Fault::ResendsAfterOffline,
+        ) {
+            return true;
+        }
+        self != Self::Unbounded
+    }
 }
 
 /// The outcome of a call.

@@ -124,7 +124,7 @@ impl Queue {
         kind: Kind,
         limit: Duration,
     ) -> Result<SubmittedCall, EncodedCall> {
-        if self.waiting.load(Ordering::Relaxed) > 0 {
+        if self.waiting.load(Ordering::Relaxed) > 0 && kind != Kind::Unbounded {
             return Err(call);
         }
         self.enqueue(call, kind, deadline(limit))
@@ -140,7 +140,7 @@ impl Queue {
         let mut calls = self.calls.lock();
 
         let is_full = calls.len() >= MAX_CALLS || calls.bytes() + call.bytes() > MAX_CALL_BYTES;
-        if is_full && calls.len() > 0 {
+        if is_full && calls.len() > 0 && kind != Kind::Unbounded {
             return Err(call);
         }
         if self.closed.load(Ordering::Relaxed) {
@@ -148,7 +148,7 @@ impl Queue {
             return Ok(SubmittedCall { queue: self.clone(), id: 0, outcome, is_resolved: true });
         }
 
-        let is_first = calls.next_expiry().is_none();
+        let is_first = kind.has_deadline() && calls.next_expiry().is_none();
         let is_news = !calls.has_work();
         let id = calls.push(call, kind, waiter, until);
         drop(calls);

@@ -22,7 +22,7 @@ use crate::{
         replica::{
             encoding::{response::MachineResponse, run::RunBuilder, session_id::SessionId},
             format::{ResponseTranslation, Translation},
-            state::{ApplyOutcome, ApplyOutcomeKind},
+            state::{ApplyOutcome, ApplyOutcomeKind, MAX_RESPONSES},
         },
         types::{error::OnceError, index::Index},
     },
@@ -119,6 +119,10 @@ impl<W> Default for CallTable<W> {
 }
 
 impl<W> OutstandingCall<W> {
+    fn is_unbounded(&self) -> bool {
+        self.caller.as_ref().is_some_and(|caller| caller.kind == Kind::Unbounded)
+    }
+
     /// Returns the index of the call's last command, if it is at or below the commit index `limit`.
     fn committed(&self, limit: Index) -> Option<Index> {
         let last = self.appended? + (self.call.count() - 1);
@@ -164,7 +168,9 @@ impl<W> CallTable<W> {
         self.next_id += 1;
 
         self.bytes += call.bytes();
-        self.deadlines.push_back((until, id));
+        if kind.has_deadline() {
+            self.deadlines.push_back((until, id));
+        }
         self.unsent.push_back(OutstandingCall {
             id,
             call,
@@ -343,8 +349,16 @@ impl<W> CallTable<W> {
     /// Returns true if `sent` has a call that the current leader lacks. If it has none and the window
     /// allows, an unsent call moves there.
     fn prepare_next(&mut self) -> bool {
-        self.sent_to_leader != self.sent.len()
-            || self.sent_to_leader < self.window && self.number_next_unsent()
+        if self.sent_to_leader != self.sent.len() {
+            return true;
+        }
+
+        // The caller of an unbounded call needs its response even after a snapshot.
+        let window = match self.unsent.front() {
+            Some(next) if next.is_unbounded() => self.window.min(MAX_RESPONSES),
+            _ => self.window,
+        };
+        self.sent_to_leader < window && self.number_next_unsent()
     }
 
     /// Gives the next unsent call that fits the agreed format a sequence number, and refuses those
@@ -576,11 +590,29 @@ impl<W> CallTable<W> {
         {
             self.deadlines.pop_front();
 
+            #[cfg(any(test, feature = "faults"))]
+            if self.find(id).is_some_and(|outstanding| outstanding.is_unbounded()) {
+                self.requeue(id, now);
+                continue;
+            }
+
             if let Some(position) = position_of_id(&self.sent, id) {
                 notifications.extend(self.expire_sent(position, now, committed));
             } else if let Some(position) = position_of_id(&self.unsent, id) {
                 notifications.extend(self.expire_unsent(position, now));
             }
+        }
+    }
+
+    /// The injected bug `ResendsAfterOffline`: an unsent call moves to the end of the queue.
+    #[cfg(any(test, feature = "faults"))]
+    fn requeue(&mut self, id: u64, now: Instant) {
+        if let Some(position) = position_of_id(&self.unsent, id)
+            && let Some(OutstandingCall { call, caller: Some(caller), .. }) =
+                self.unsent.remove(position)
+        {
+            self.bytes -= call.bytes();
+            self.push(call, caller.kind, caller.waiter, now + std::time::Duration::from_secs(2));
         }
     }
 

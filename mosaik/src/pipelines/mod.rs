@@ -1,0 +1,101 @@
+//! Pipelines: items pass through functions on any nodes, and end in a group, once and in order.
+//!
+//! The node that submits an item, its *source*, calls each stage and then queues the result as a command
+//! of its client session. It alone decides the item's fate, so a late or differing response does no harm.
+//! `#[mosaik::pipeline]` declares a pipeline, and a [`Builder`] does the same without macros. See the
+//! [guide](crate::guide::pipelines).
+
+mod builder;
+mod end;
+mod error;
+mod handle;
+mod handlers;
+mod report;
+mod retry;
+mod source;
+mod stage;
+mod window;
+
+use std::sync::Arc;
+
+use tokio::time::timeout_at;
+use tokio_util::task::TaskTracker;
+
+#[doc(hidden)]
+pub use self::builder::hash_key;
+use self::source::Source;
+pub use self::{
+    builder::{Builder, EndOutput, Stage, StageOutput},
+    end::{End, PipelineLink},
+    error::{ItemError, ItemFailure, SubmitError},
+    handle::{Pipeline, Receipt},
+    report::{PipelineReport, StageReport},
+};
+pub use crate::functions::ItemId;
+use crate::{
+    lifecycle::Shutdown,
+    system::{random::Random, tasks::Tasks},
+    telemetry::Meters,
+    util::weak_list::WeakList,
+};
+
+/// The most pipelines in a node's report. Those with the oldest items come first.
+pub(crate) const MAX_REPORTED: usize = 256;
+
+/// The pipelines of which a node is a source. Cheap to clone.
+#[derive(Clone, derive_more::Debug)]
+#[debug("Pipelines {{ .. }}")]
+pub struct Pipelines {
+    tasks: Tasks,
+    random: Random,
+    shutdown: Shutdown,
+    telemetry: Meters,
+    sources: Arc<WeakList<Source>>,
+    /// Counts the unresolved items of all sources.
+    items: TaskTracker,
+}
+
+impl Pipelines {
+    pub(crate) fn new(
+        tasks: &Tasks,
+        random: Random,
+        shutdown: Shutdown,
+        telemetry: Meters,
+    ) -> Self {
+        Self {
+            tasks: tasks.child(),
+            random,
+            shutdown,
+            telemetry,
+            sources: Arc::default(),
+            items: TaskTracker::new(),
+        }
+    }
+
+    /// Begins to build a pipeline that takes items of type `In`, and whose receipts yield `Out`. The name is
+    /// for logs, metrics and reports.
+    pub fn builder<In: Send + 'static, Out: Send + 'static>(
+        &self,
+        name: &str,
+    ) -> Builder<In, In, Out> {
+        Builder::new(self.clone(), name)
+    }
+
+    pub(crate) fn reports(&self) -> Vec<PipelineReport> {
+        let mut reports = Vec::from_iter(self.sources.open().iter().map(|source| source.report()));
+        reports.sort_by_key(|report| std::cmp::Reverse(report.oldest_ms));
+        reports.truncate(MAX_REPORTED);
+        reports
+    }
+
+    /// Waits for all items until the end of the node's drain, and gives up the rest.
+    pub(crate) async fn drain(&self) {
+        self.items.close();
+        if timeout_at(self.shutdown.drain_end(), self.items.wait()).await.is_err() {
+            for source in self.sources.open() {
+                source.log_given_up();
+            }
+        }
+        self.tasks.cancel();
+    }
+}

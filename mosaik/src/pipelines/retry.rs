@@ -1,0 +1,111 @@
+//! Decides whether and when an item is sent to a stage again, without I/O.
+
+use std::time::Duration;
+
+use super::ItemFailure;
+use crate::{functions::AttemptError, util::backoff::Backoff};
+
+const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
+/// The number of panics, and of lost handlers, with which an item fails.
+const MAX_CRASHES: u32 = 3;
+/// All sources notice a lost handler at once. With its jitter, this pause keeps their suspects apart.
+const SUSPECT_PAUSE: Duration = Duration::from_secs(1);
+
+/// The failed attempts of one item at one stage.
+pub(super) struct Retries {
+    /// The rest of `retry_for`. The wait for a handler does not count.
+    time_left: Duration,
+    pauses: Backoff,
+    panics: u32,
+    lost_handlers: u32,
+    /// The number of attempts in which the function may have run.
+    pub(super) runs: u32,
+    /// True if one of them had no outcome.
+    pub(super) is_in_doubt: bool,
+}
+
+impl Retries {
+    pub(super) const fn new(retry_for: Duration) -> Self {
+        Self {
+            time_left: retry_for,
+            pauses: PAUSES,
+            panics: 0,
+            lost_handlers: 0,
+            runs: 0,
+            is_in_doubt: false,
+        }
+    }
+
+    /// Returns true if the next lost handler fails the item, which therefore must run alone.
+    pub(super) const fn is_suspect(&self) -> bool {
+        self.lost_handlers + 1 == MAX_CRASHES
+    }
+
+    /// Records an attempt that has failed after `time`, and returns the pause before the next one.
+    pub(super) fn on_error(
+        &mut self,
+        stage: &str,
+        error: &AttemptError,
+        time: Duration,
+    ) -> Result<Duration, ItemFailure> {
+        use AttemptError::{
+            Busy, Interrupted, Lost, NoResult, Panicked, Returned, Unavailable, Unsupported,
+        };
+
+        self.runs = self
+            .runs
+            .saturating_add(u32::from(!matches!(error, Busy | Unavailable(_) | Unsupported(_))));
+        self.is_in_doubt |= matches!(error, NoResult(_) | Panicked | Interrupted | Lost);
+        self.panics += u32::from(*error == Panicked);
+        self.lost_handlers += u32::from(*error == Lost);
+
+        match error {
+            Lost if self.lost_handlers == MAX_CRASHES => {
+                Err(ItemFailure::HandlersLost { stage: stage.into() })
+            }
+            Lost if self.is_suspect() => Ok(SUSPECT_PAUSE),
+            Lost | Busy | Unavailable(_) | Interrupted => Ok(Duration::ZERO),
+            Panicked if self.panics == MAX_CRASHES => {
+                Err(ItemFailure::Panicked { stage: stage.into() })
+            }
+            Panicked => Ok(self.pauses.pause()),
+            Unsupported(error) | Returned(error) | NoResult(error) => {
+                if time >= self.time_left {
+                    return Err(ItemFailure::RetriesExhausted {
+                        stage: stage.into(),
+                        error: error.clone(),
+                    });
+                }
+                self.time_left -= time;
+                Ok(self.pauses.pause().min(self.time_left))
+            }
+        }
+    }
+
+    pub(super) const fn on_pause(&mut self, pause: Duration) {
+        self.time_left = self.time_left.saturating_sub(pause);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusals_and_orderly_stops_never_fail_an_item() {
+        let mut retries = Retries::new(Duration::ZERO);
+        for _ in 0..10 {
+            for error in [
+                AttemptError::Busy,
+                AttemptError::Unavailable(String::new()),
+                AttemptError::Interrupted,
+            ] {
+                assert_eq!(
+                    retries.on_error("check", &error, Duration::from_secs(60)),
+                    Ok(Duration::ZERO)
+                );
+            }
+        }
+        assert_eq!((retries.runs, retries.is_suspect()), (10, false));
+    }
+}

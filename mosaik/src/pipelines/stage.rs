@@ -1,0 +1,192 @@
+//! Brings an item through one stage: waits for a handler, calls it, and retries.
+
+use std::{fmt::Debug, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use tokio::{
+    sync::{oneshot, watch},
+    time::{Instant, sleep},
+};
+
+use super::{
+    ItemFailure, StageReport,
+    handlers::{HandlerRequest, HandlerTable},
+    retry::Retries,
+    source::Item,
+    window::ItemProgress,
+};
+use crate::{
+    functions::{AttemptError, ItemAttempt, StageCaller, StageResponse},
+    id::PeerId,
+    schema::Sent,
+    util::sync::Mutex,
+};
+
+/// The age at which a stage with work updates its list of handlers.
+const UPDATE_INTERVAL: Duration = Duration::from_millis(50);
+/// The pause between the dials of a stage without a connected handler.
+const DIAL_PAUSE: Duration = Duration::from_millis(500);
+
+/// Decodes a response, and keeps its value.
+type ResponseReader<'a> = dyn FnMut(StageResponse) -> Result<(), AttemptError> + Send + 'a;
+
+/// One stage of one source.
+pub(super) struct StageRunner {
+    caller: StageCaller,
+    position: usize,
+    handlers: Mutex<HandlerTable>,
+    /// Changes whenever items begin to wait for a handler.
+    backlog: watch::Sender<()>,
+}
+
+impl StageRunner {
+    pub(super) fn new(caller: StageCaller, position: usize, concurrency: usize) -> Arc<Self> {
+        let handlers = Mutex::new(HandlerTable::new(concurrency));
+        Arc::new(Self { caller, position, handlers, backlog: watch::Sender::default() })
+    }
+
+    /// Returns the function's response to an item.
+    pub(super) async fn run<Req: Sent, Res: Sent + Send, E: Sent + Debug>(
+        &self,
+        item: &Item,
+        request: Req,
+    ) -> Result<Res, ItemFailure> {
+        let encoded = self.caller.encode(&request).map_err(|error| ItemFailure::Unsendable {
+            stage: self.caller.name().into(),
+            error: error.to_string(),
+        })?;
+        drop(request);
+
+        let mut value = None;
+        let mut read =
+            |response: StageResponse| response.decode::<Res, E>().map(|read| value = Some(read));
+        self.run_encoded(item, encoded, &mut read).await?;
+        Ok(value.expect("a stage succeeds only with a response"))
+    }
+
+    async fn run_encoded(
+        &self,
+        item: &Item,
+        request: Bytes,
+        read: &mut ResponseReader<'_>,
+    ) -> Result<(), ItemFailure> {
+        let source = item.source();
+        let is_end = source.is_end(self.position);
+        let mut retries = Retries::new(source.retry_for);
+        let mut avoid = None;
+
+        loop {
+            let attempt = ItemAttempt {
+                id: item.id(),
+                attempt: retries.runs.saturating_add(1),
+                is_suspect: retries.is_suspect(),
+            };
+            let peer = self.wait_for_handler(attempt, avoid).await?;
+
+            item.set_in_doubt(is_end);
+            let started = Instant::now();
+            // Boxed, since the future is large and most items of a full window are not in a call.
+            let response = Box::pin(self.caller.call(peer, &request, attempt)).await;
+            self.handlers.lock().release(peer, response.as_ref().err(), Instant::now());
+
+            let Err(error) = response.and_then(&mut *read) else {
+                item.set_progress(ItemProgress { stage: self.position + 1, error: None });
+                return Ok(());
+            };
+
+            let pause = retries.on_error(self.caller.name(), &error, started.elapsed());
+            item.set_in_doubt(is_end && retries.is_in_doubt);
+            let pause = source.node.random.jittered(pause?, 0.5);
+
+            if !matches!(error, AttemptError::Busy | AttemptError::Unavailable(_)) {
+                avoid = Some(peer);
+                item.set_progress(ItemProgress {
+                    stage: self.position,
+                    error: Some(error.to_string()),
+                });
+                source.on_retry(self.caller.name(), peer, &error);
+            }
+            if !pause.is_zero() {
+                retries.on_pause(pause);
+                sleep(pause).await;
+            }
+        }
+    }
+
+    async fn wait_for_handler(
+        &self,
+        attempt: ItemAttempt,
+        avoid: Option<PeerId>,
+    ) -> Result<PeerId, ItemFailure> {
+        self.update_if_stale();
+
+        let (assigned, handler) = oneshot::channel();
+        let request = HandlerRequest { is_suspect: attempt.is_suspect, avoid, assigned };
+        {
+            let mut handlers = self.handlers.lock();
+            let had_waiting = handlers.has_waiting();
+            handlers.request(attempt.id.sequence, request);
+            if handlers.has_waiting() && !had_waiting {
+                self.backlog.send_replace(());
+            }
+        }
+
+        handler.await.or(Err(ItemFailure::Stopped))
+    }
+
+    fn update_if_stale(&self) {
+        if self.handlers.lock().updated_at.is_none_or(|at| at.elapsed() >= UPDATE_INTERVAL) {
+            let connected = self.caller.connected();
+            self.handlers.lock().update(connected, Instant::now());
+        }
+    }
+
+    /// Looks for handlers whenever items wait for one. Never returns.
+    pub(super) async fn find_handlers(self: Arc<Self>) {
+        let update = async {
+            loop {
+                self.wait_for_backlog().await;
+                sleep(UPDATE_INTERVAL).await;
+                self.update_if_stale();
+            }
+        };
+        let dial = async {
+            loop {
+                self.wait_for_backlog().await;
+                self.caller.connect().await;
+                sleep(DIAL_PAUSE).await;
+            }
+        };
+        tokio::join!(update, dial);
+    }
+
+    async fn wait_for_backlog(&self) {
+        let mut backlog = self.backlog.subscribe();
+        if !self.handlers.lock().has_waiting() {
+            // This stage has the sender.
+            let _ = backlog.changed().await;
+        }
+    }
+
+    /// Describes what an item waits for here, whose last attempt may have had an error.
+    pub(super) fn describe_wait(&self, error: Option<String>) -> String {
+        let name = self.caller.name();
+        match (self.handlers.lock().outage(), error) {
+            (Some(outage), _) => format!("a handler of {name}: {outage}"),
+            // Any peer can read a report.
+            (None, Some(_)) if self.caller.is_confidential() => {
+                format!("a retry of {name}: the source's log has the error")
+            }
+            (None, Some(error)) => format!("a retry of {name}: {error}"),
+            (None, None) => format!("a response of {name}"),
+        }
+    }
+
+    pub(super) fn report(&self) -> StageReport {
+        StageReport {
+            id: self.caller.id(),
+            name: self.caller.name().into(),
+            handlers: self.caller.count_handlers() as u64,
+        }
+    }
+}
