@@ -14,7 +14,7 @@ use mosaik::{
     collections::{CollectionClient, CollectionConfig, Locks, Map, Topic},
     discovery,
     functions::Caller,
-    groups::{self, Quorum},
+    groups::{self, Connect, GroupKey, Quorum},
     inspect::Survey,
     iroh::EndpointAddr,
     network::NetworkBuilder,
@@ -27,6 +27,26 @@ use crate::{
 };
 
 type Store = Map<String, Bytes>;
+
+/// Keeps every item, as a stream of JetStream does.
+#[mosaik::group_state("results", quorum = 3)]
+#[derive(Clone, Default)]
+struct Results(mosaik::imbl::Vector<Bytes>);
+
+#[mosaik::group_state]
+impl Results {
+    pub fn push(&mut self, item: Bytes) {
+        self.0.push_back(item);
+    }
+}
+
+#[mosaik::function("work")]
+async fn work(item: Bytes) -> Bytes {
+    item
+}
+
+#[mosaik::pipeline("items", through(work), into = Results::push)]
+async fn items(item: Bytes);
 
 pub async fn measure(case: &Case) -> Result<Option<Samples>> {
     let samples = match case.workload {
@@ -59,6 +79,7 @@ pub async fn measure(case: &Case) -> Result<Option<Samples>> {
             .await
         }
         Workload::Topic { in_flight } => topic(case, in_flight).await,
+        Workload::Pipeline { in_flight } => pipeline(case, in_flight).await,
         Workload::Locks { in_flight } => {
             let members = Members::start(&case.dir, "locks").await?;
             let locks = Locks::<String>::client(&members.network, "locks");
@@ -142,6 +163,18 @@ async fn topic(case: &Case, in_flight: usize) -> Result<Samples> {
     .await
 }
 
+async fn pipeline(case: &Case, in_flight: usize) -> Result<Samples> {
+    let members = Members::start(&case.dir, "pipeline").await?;
+    let worker = node(0, vec![members.network.local().addr()]).build().await?;
+    let _handler = work::serve(&worker)?;
+
+    let results = Results::client(&members.network, GroupKey::from_secret("results"));
+    load::calls(case.span, in_flight, items::open(&members.network, &results), |items, _| {
+        async move { Ok(items.submit(PAYLOAD.into()).await?.await?) }.boxed()
+    })
+    .await
+}
+
 async fn latencies(case: &Case) -> Result<Samples> {
     let members = Members::start(&case.dir, "disk").await?;
     let samples = load::latencies(case.span, members.client(), |client, key, value| {
@@ -197,6 +230,8 @@ pub async fn run(Member { role, number, ports }: Member) -> Result<()> {
     let store = Store::new_with_config(&network, "store", store_config());
     let _topic = (role == "topic").then(|| Topic::<Bytes>::new(&network, "topic"));
     let _locks = (role == "locks").then(|| Locks::<String>::new(&network, "locks"));
+    let _results =
+        (role == "pipeline").then(|| Results::join(&network, GroupKey::from_secret("results")));
     let handler = network.functions().handler::<(), (), ()>();
     let _handler = handler.with_function_id(probe(number)).serve(move |(), _| {
         store.insert("probe".into(), PAYLOAD.into()).map(|it| it.map(drop).map_err(drop))

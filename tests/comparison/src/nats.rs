@@ -13,7 +13,7 @@ use async_nats::{
         stream::{self, StorageType},
     },
 };
-use futures::{FutureExt, StreamExt};
+use futures::{FutureExt, StreamExt, TryStreamExt};
 
 use crate::{
     load::{self, Received},
@@ -58,6 +58,7 @@ pub async fn measure(case: &Case) -> Result<Option<Samples>> {
             .await
         }
         Workload::Topic { in_flight } => topic(case, in_flight).await,
+        Workload::Pipeline { in_flight } => pipeline(case, in_flight).await,
         Workload::Latency => {
             let (_servers, store) = start_store(&case.dir, Storage::Disk).await?;
             load::latencies(case.span, store, |store, key, value| {
@@ -151,6 +152,43 @@ async fn topic(case: &Case, in_flight: usize) -> Result<Samples> {
         async move { Ok(context.publish("topic", PAYLOAD.into()).await?.await.map(drop)?) }.boxed()
     })
     .await
+}
+
+/// A worker moves each item from one stream to another. Both drop duplicates by the item's id.
+async fn pipeline(case: &Case, in_flight: usize) -> Result<Samples> {
+    let stream =
+        |name: &str| stream::Config { name: name.into(), num_replicas: 3, ..Default::default() };
+    let (_servers, context) = start_jetstream(&case.dir, stream("items")).await?;
+    context.create_stream(stream("results")).await?;
+    let config = pull::Config {
+        durable_name: Some("worker".into()),
+        max_ack_pending: -1,
+        ..Default::default()
+    };
+    let consumer = context.create_consumer_on_stream(config, "items").await?;
+    tokio::time::sleep(SETTLE).await;
+
+    let results = context.clone();
+    let items = consumer.messages().await?.map_err(anyhow::Error::from);
+    let worker = items.try_for_each_concurrent(None, move |item| forward(results.clone(), item));
+    load::topic(case.span, in_flight, worker, context, |context, _| {
+        async move {
+            let mut headers = HeaderMap::new();
+            headers.insert(NATS_MESSAGE_ID, load::request_key().as_str());
+            context.publish_with_headers("items", headers, PAYLOAD.into()).await?.await?;
+            Ok(())
+        }
+        .boxed()
+    })
+    .await
+}
+
+async fn forward(context: jetstream::Context, item: jetstream::Message) -> Result<()> {
+    let headers = item.headers.clone().context("no id")?;
+    context.publish_with_headers("results", headers, item.payload.clone()).await?.await?;
+    item.ack().await.map_err(anyhow::Error::from_boxed)?;
+    load::ACKNOWLEDGED.add_permits(1);
+    Ok(())
 }
 
 /// The stream behind a key-value store.

@@ -44,6 +44,10 @@ pub enum Workload {
     Topic {
         in_flight: usize,
     },
+    /// An item is in flight until a worker has passed it on, and it is on disk, once.
+    Pipeline {
+        in_flight: usize,
+    },
     /// Each caller takes and releases a lock of its own, on disk.
     Locks {
         in_flight: usize,
@@ -56,7 +60,7 @@ pub enum Workload {
     Failover,
 }
 
-pub const WORKLOADS: [Workload; 26] = [
+pub const WORKLOADS: [Workload; 29] = [
     Workload::Stream { bytes: 64 },
     Workload::Stream { bytes: 1 << 10 },
     Workload::Stream { bytes: 64 << 10 },
@@ -76,6 +80,9 @@ pub const WORKLOADS: [Workload; 26] = [
     Workload::Once { in_flight: 64 },
     Workload::Topic { in_flight: 1 },
     Workload::Topic { in_flight: 64 },
+    Workload::Pipeline { in_flight: 1 },
+    Workload::Pipeline { in_flight: 64 },
+    Workload::Pipeline { in_flight: 1024 },
     Workload::Locks { in_flight: 1 },
     Workload::Locks { in_flight: 64 },
     Workload::Latency,
@@ -140,6 +147,7 @@ impl fmt::Display for Workload {
             ),
             Self::Once { in_flight } => write!(f, "writes applied once, {in_flight} in flight"),
             Self::Topic { in_flight } => write!(f, "durable topic, {in_flight} in flight"),
+            Self::Pipeline { in_flight } => write!(f, "pipeline, {in_flight} in flight"),
             Self::Locks { in_flight } => write!(f, "lock and release, {in_flight} in flight"),
             Self::Latency => f.write_str("p99 / p99.9 of a write, 500 a second, 100 MB"),
             Self::OverLink(workload) => write!(f, "1 ms link: {workload}"),
