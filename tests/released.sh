@@ -81,6 +81,11 @@ has_guests() {
     [ "$1" != 6512ee7 ]
 }
 
+# serves_pipelines COMMIT: succeeds if a source is to work with the release's handlers and members.
+serves_pipelines() {
+    has_guests "$1" && [ "$1" != 94dcfe2f ]
+}
+
 # released_service COMMIT: builds the service of the scenario `rollout` with the release's crate, as
 # target/debug/examples/released-service. Today's packages are in the workspace, under another version
 # and unbuilt, so that third-party crates have the features with which the tests have built them.
@@ -122,7 +127,19 @@ fn main() -> std::process::ExitCode {
     node::serve()
 }
 END
-    cargo build --manifest-path "$folder/Cargo.toml" --workspace --example released-service
+    cat >"$folder/service/examples/released-chain.rs" <<END
+#[allow(dead_code)]
+#[path = "$root/tests/extended/src/chain.rs"]
+mod chain;
+
+#[mosaik::main("chain", offline = true, log = "error")]
+async fn main(network: mosaik::Network) -> anyhow::Result<()> {
+    chain::serve(&network).await
+}
+END
+    local examples=(--example released-service)
+    if serves_pipelines "$1"; then examples+=(--example released-chain); fi
+    cargo build --manifest-path "$folder/Cargo.toml" --workspace "${examples[@]}"
 }
 
 # The nodes of 0.1.0 share streams with today's, and refuse their groups.
@@ -175,6 +192,10 @@ for commit in "${commits[@]}"; do
         # Three nodes, with each storage and each quorum.
         "$built/faults" --scenario rollout --from "$built/examples/released-service" \
             --seed 8 --runs 4 --jobs 2 --megabytes 1 "${guests[@]}" "$@"
+        if serves_pipelines "$commit"; then
+            RELEASED_NODE=$built/examples/released-chain cargo test --locked --workspace --test extended -- \
+                --ignored source_works_with_released_handlers_and_members
+        fi
         ;;
     *) usage ;;
     esac

@@ -31,3 +31,24 @@ fn twenty_crashes_on_one_directory_lose_nothing() {
     let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && text.contains("verdict: 20 crashes"), "{text}");
 }
+
+#[test]
+fn receipts_of_pipelines_agree_with_the_state() {
+    mosaik_campaigns::campaign::pipelines::run_seeds(1, 6, None, |seed, outcome| {
+        assert!(outcome.findings.is_empty() && outcome.receipts[0] > 0, "seed {seed}: {outcome:?}");
+    });
+}
+
+#[test]
+fn injected_bugs_of_pipelines_are_found() {
+    for fault in mosaik::private::DeliberateFault::OF_PIPELINES {
+        let is_found = (1..50).any(|seed| {
+            let mut findings = Vec::new();
+            mosaik_campaigns::campaign::pipelines::run_seeds(seed, 1, Some(fault), |_, outcome| {
+                findings = outcome.findings
+            });
+            findings.iter().any(|finding| finding.contains("out of order"))
+        });
+        assert!(is_found, "{fault}");
+    }
+}

@@ -5,6 +5,7 @@ mod groups;
 mod local_discovery;
 mod loss;
 mod memory;
+mod pipelines;
 mod short_lived;
 mod shutdown;
 mod silence;

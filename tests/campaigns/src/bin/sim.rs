@@ -13,6 +13,8 @@
 //! (`skips-stop-snapshot`, `answers-unconfirmed`, `skips-comparison`, `overrules-majority`).
 //! `sim clocks`: timers, locks, topics and keys under wrong clocks, slow disks and cuts.
 //! `sim settings`: rollouts of new keys, tickets, quorums and failure domains, and a move, by seed in turn.
+//! `sim pipelines`: two stages and a group, among splits, kills and panics (`resends-after-offline`,
+//! `skips-key-order`).
 //! `sim converge [NODES ..]`: what it costs so many nodes to know each other.
 //! `sim crowds`: what 1,000 clients and 1,000 readers cost the writers of a map.
 
@@ -25,12 +27,14 @@ use std::{
 
 use anyhow::{Context, Result, bail};
 use clap::ValueEnum;
+use mosaik::private::DeliberateFault;
 use mosaik_campaigns::{
     campaign::{
         Fault, Outcome, Plan,
         clocks::{self, ClockOutcome, ClockPlan},
         command,
         groups::{self, CampaignKind},
+        pipelines,
         rollouts::{RolloutCampaign, RolloutOutcome},
         run_seeds, settings,
     },
@@ -63,8 +67,10 @@ fn main() -> Result<ExitCode> {
     let kind = arguments.peek().and_then(|name| CampaignKind::from_str(name, false).ok());
     let of_groups = arguments.next_if(|_| kind.is_some()).is_some();
     let of_rollouts = arguments.next_if(|it| !of_groups && it == "rollouts").is_some();
-    let plain =
-        arguments.next_if(|it| !of_groups && !of_rollouts && (it == "clocks" || it == "settings"));
+    let plain = arguments.next_if(|it| {
+        !of_groups && !of_rollouts && ["clocks", "settings", "pipelines"].contains(&it.as_str())
+    });
+    let of_pipelines = plain.as_deref() == Some("pipelines");
     let kind = kind.unwrap_or_default();
     let (mut runs, mut seed, mut verbose, mut twice) = (100, 1, false, false);
     let mut deliberate = None;
@@ -79,7 +85,9 @@ fn main() -> Result<ExitCode> {
             "--runs" => runs = number(value()?)?,
             "--seed" => seed = number(value()?)?,
             "--kills" if of_rollouts => has_kills = true,
-            "--fault" if of_groups || of_rollouts => deliberate = Some(value()?.parse()?),
+            "--fault" if of_groups || of_rollouts || of_pipelines => {
+                deliberate = Some(value()?.parse()?)
+            }
             "--verbose" => verbose = true,
             "--twice" if !of_rollouts && plain.is_none() => twice = true,
             _ => bail!("unknown argument `{argument}`; see --help"),
@@ -87,6 +95,7 @@ fn main() -> Result<ExitCode> {
     }
     match plain.as_deref() {
         Some("clocks") => return Ok(campaign_of_clocks(runs, seed, verbose)),
+        Some("pipelines") => return Ok(campaign_of_pipelines(runs, seed, deliberate)),
         Some(_) => return Ok(campaign_of_settings(runs, seed)),
         None => {}
     }
@@ -342,4 +351,25 @@ fn campaign_of_settings(runs: u64, first: u64) -> ExitCode {
         begun.elapsed()
     );
     if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn campaign_of_pipelines(runs: u64, first: u64, deliberate: Option<DeliberateFault>) -> ExitCode {
+    trace();
+    let begun = Instant::now();
+    let mut receipts = [0; 4];
+    let mut failed = 0;
+    pipelines::run_seeds(first, runs, deliberate, |seed, outcome| {
+        outcome.findings.iter().for_each(|finding| println!("seed {seed}: {finding}"));
+        failed += usize::from(!outcome.findings.is_empty());
+        receipts = std::array::from_fn(|kind| receipts[kind] + outcome.receipts[kind]);
+    });
+
+    let [applied, refused, given_up, unknown] = receipts;
+    println!(
+        "{runs} seeds from {first}: {failed} failed; {applied} items applied, {refused} refused, \
+         {given_up} failed, {unknown} unknown; {:?}",
+        begun.elapsed()
+    );
+    // A deliberate fault is to be found.
+    if (failed == 0) == deliberate.is_none() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -9,6 +9,7 @@ pub mod groups;
 mod oracle;
 mod outages;
 mod panics;
+pub mod pipelines;
 mod plan;
 pub mod rollouts;
 mod run;
