@@ -5,7 +5,7 @@ use quote::{ToTokens, format_ident, quote};
 use syn::{Generics, Ident};
 
 use super::model::{Model, Returns};
-use crate::{lockable::lockable, type_checks::TypeChecks};
+use crate::{lockable::lockable, type_checks::TypeChecks, values};
 
 pub(super) fn expand(model: &Model) -> TokenStream {
     let function = &model.function;
@@ -252,6 +252,7 @@ fn callers(model: &Model, types: &Types) -> TokenStream {
         quote!(.with_call_timeout(#private::core::time::Duration::from_millis(#millis)))
     });
     let idempotent = model.idempotent.then(|| quote!(.idempotent()));
+    let restricted = (!model.require.is_empty()).then(|| quote!(.__restricted()));
 
     quote! {
         /// Returns a caller, which reaches any node that serves the function.
@@ -263,6 +264,7 @@ fn callers(model: &Model, types: &Types) -> TokenStream {
                 .with_function_id(Self::INTENT)
                 #(#timeout)*
                 #idempotent
+                #restricted
                 #(.prefer(#prefer))*
                 #(.require_caller_ticket(#require_ticket))*
                 #(.zone(#zone))*
@@ -291,12 +293,10 @@ fn traits(model: &Model, types: &Types) -> TokenStream {
     let caller = types.end(&private, "Caller");
     let serves = serving(&private, request, response, error);
 
-    let concurrency = model.concurrency.as_ref().map(|calls| {
+    let concurrency = model.concurrency.as_ref().and_then(values::literal).map(|calls| {
         quote! {
-            #[allow(unused_variables)]
-            fn __concurrency(network: &#private::Network) -> #private::core::option::Option<#private::core::primitive::usize> {
-                #private::core::option::Option::Some(#calls)
-            }
+            const __CONCURRENCY: #private::core::option::Option<#private::core::primitive::usize> =
+                #private::core::option::Option::Some(#calls);
         }
     });
 

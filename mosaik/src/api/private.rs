@@ -83,7 +83,7 @@ pub mod pipelines {
         F: FunctionCaller<Caller = Caller<Req, Res, E>>,
     {
         let stage = Stage::from(F::caller(network));
-        match F::__concurrency(network) {
+        match F::__CONCURRENCY {
             Some(items) => stage.with_concurrency(items),
             None => stage,
         }

@@ -125,12 +125,9 @@ pub trait FunctionCaller {
         network: &Network,
     ) -> impl Future<Output = Self::Caller> + Send + Sync + 'static;
 
-    /// The declared `concurrency`, whose expression may use the network.
+    /// The declared `concurrency`, if it is a literal. Any other expression is for the handler's machine.
     #[doc(hidden)]
-    #[must_use]
-    fn __concurrency(_: &Network) -> Option<usize> {
-        None
-    }
+    const __CONCURRENCY: Option<usize> = None;
 }
 
 /// The handler type of a function.

@@ -97,7 +97,8 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
     }
 
     /// Limits the number of concurrent calls. Further calls are refused immediately, so that their
-    /// callers try another handler. Default: unlimited.
+    /// callers try another handler. While it has items of a pipeline, they first wait for up to 3 s.
+    /// Default: unlimited.
     pub fn with_max_concurrent(mut self, calls: usize) -> Self {
         self.max_concurrent = Some(calls);
         self

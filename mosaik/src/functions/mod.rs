@@ -42,6 +42,7 @@ mod registry;
 pub(crate) mod report;
 mod served;
 pub mod status;
+mod suspects;
 mod unlisted;
 
 use std::{fmt, sync::Arc};

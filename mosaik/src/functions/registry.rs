@@ -188,7 +188,7 @@ impl FunctionRegistry {
             exchange.refuse(reason);
             Ok(())
         };
-        let AdmittedCall { service, context, until, length, has_same_types, unusable, work: _work } =
+        let AdmittedCall { service, context, until, length, has_same_types, unusable, work } =
             match self.admit(caller, &head) {
                 Ok(admitted) => admitted,
                 Err(reason) => return refuse(exchange, reason),
@@ -200,7 +200,16 @@ impl FunctionRegistry {
             request = exchange.receive_within(limits).await?;
         }
 
+        let suspect = context.item.filter(|item| item.is_suspect);
+        let Ok(suspect) = suspect.map(|item| service.suspects.enter(item.id)).transpose() else {
+            return refuse(exchange, CloseReason::HandlerBusy);
+        };
+
         if !has_same_types {
+            if let Some(suspect) = suspect {
+                suspect.reserve();
+            }
+
             let (types, digest) = service.encoded_types();
             if unusable == Some(*digest) || !exchange.link().supports(Capability::CallTypes) {
                 return refuse(exchange, CloseReason::SchemaMismatch);
@@ -221,7 +230,8 @@ impl FunctionRegistry {
             Some(reservation) if self.responses.admits(caller) => Some(reservation),
             _ => None,
         };
-        let is_admitted = permit.is_ok() || context.item.is_some();
+        let _item = context.item.map(|_| service.items.token());
+        let is_admitted = permit.is_ok() || !service.items.is_empty();
         let (true, Some(reservation)) = (is_admitted, reservation) else {
             return refuse(exchange, CloseReason::HandlerBusy);
         };
@@ -237,17 +247,16 @@ impl FunctionRegistry {
             return refuse(exchange, CloseReason::NoCapacity);
         };
 
-        let permit = match permit {
-            Ok(permit) => Ok(permit),
-            Err(busy) => {
-                let waiting = Box::pin(service.wait_for_permit(context.deadline));
-                exchange.until_cancelled(waiting).await?.map(Some).ok_or(busy)
+        let _permit = match permit {
+            Ok(permit) => permit,
+            Err(_) => {
+                let shutdown = work.is_some().then_some(&self.shutdown);
+                let waiting = Box::pin(service.wait_for_permit(context.deadline, shutdown));
+                match exchange.until_cancelled(waiting).await? {
+                    None => return refuse(exchange, CloseReason::HandlerBusy),
+                    permit => permit,
+                }
             }
-        };
-        let is_suspect = context.item.is_some_and(|item| item.is_suspect);
-        let alone = is_suspect.then(|| service.suspects.try_acquire()).transpose();
-        let (Ok(_permit), Ok(_alone)) = (permit, alone) else {
-            return refuse(exchange, CloseReason::HandlerBusy);
         };
 
         let span = spans::serve(&service.name, &self.ids.with_peer(caller), context.trace.as_ref());

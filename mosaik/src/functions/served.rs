@@ -13,13 +13,17 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{FutureExt, StreamExt, future::BoxFuture, stream::BoxStream};
+use futures::{
+    FutureExt, StreamExt,
+    future::{BoxFuture, OptionFuture},
+    stream::BoxStream,
+};
 use tokio::{
     sync::{Semaphore, SemaphorePermit},
     task::coop::consume_budget,
-    time::Instant,
+    time::{Instant, sleep},
 };
-use tokio_util::sync::CancellationToken;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use super::{
     CallContext,
@@ -28,10 +32,12 @@ use super::{
     credit::StreamCredit,
     protocol::{ARRIVAL, CallResponseKind, MAX_BYTES, Response, digest, prefix},
     report::FunctionProfile,
+    suspects::SuspectGate,
 };
 use crate::{
     eligibility::Require,
     id::{FunctionId, PeerId},
+    lifecycle::Shutdown,
     schema::{
         self, EncodeError, Fingerprint, Schema, Sent,
         sealed::{self, ZoneLabel},
@@ -42,7 +48,7 @@ use crate::{
     util::sync::Mutex,
 };
 
-/// The longest time for which a pipeline's call waits for a permit.
+/// The longest time for which a call waits for a permit.
 const PERMIT_WAIT: Duration = Duration::from_secs(3);
 
 /// Runs the user's function on an encoded request.
@@ -100,8 +106,10 @@ pub(super) struct ServedFunction {
     pub(super) validators: Validators,
     /// Permits for concurrent calls; `None` if unlimited.
     pub(super) permits: Option<Semaphore>,
-    /// One permit, for the calls of items that may have killed other handlers.
-    pub(super) suspects: Semaphore,
+    /// Counts the calls of pipelines. A pipeline refills each permit at once, so beside one, all calls wait
+    /// for a permit in order.
+    pub(super) items: TaskTracker,
+    pub(super) suspects: SuspectGate,
     pub(super) max_request_bytes: usize,
     pub(super) refusals: Arc<RefusalLog>,
     pub(super) stats: Stats,
@@ -219,7 +227,8 @@ impl ServedFunction {
             require: Vec::new(),
             validators: Vec::new(),
             permits: None,
-            suspects: Semaphore::new(1),
+            items: TaskTracker::new(),
+            suspects: SuspectGate::default(),
             max_request_bytes: MAX_BYTES,
             stats: Stats::default(),
             encoded_types: OnceLock::new(),
@@ -249,13 +258,20 @@ impl ServedFunction {
         })
     }
 
-    /// Waits for a permit, for a tenth of the call's time at most. A pipeline refills each permit at once,
-    /// so another source would hardly ever find one free.
-    pub(super) async fn wait_for_permit(&self, deadline: Instant) -> Option<SemaphorePermit<'_>> {
+    /// Waits for a permit, for a tenth of the call's time at most, or until `shutdown` starts.
+    pub(super) async fn wait_for_permit(
+        &self,
+        deadline: Instant,
+        shutdown: Option<&Shutdown>,
+    ) -> Option<SemaphorePermit<'_>> {
+        let permits = self.permits.as_ref()?;
         let limit = PERMIT_WAIT.min(deadline.saturating_duration_since(Instant::now()) / 10);
-        match timeout(limit, pin!(self.permits.as_ref()?.acquire())).await {
-            Ok(Ok(permit)) if !self.closing.is_cancelled() => Some(permit),
-            _ => None,
+        tokio::select! {
+            biased;
+            () = self.closing.cancelled() => None,
+            Some(()) = OptionFuture::from(shutdown.map(Shutdown::started)) => None,
+            permit = permits.acquire() => permit.ok(),
+            () = sleep(limit) => None,
         }
     }
 

@@ -79,6 +79,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
             submitted: 3,
             retries: 4,
             failed: 5,
+            recent_failure: Some("panicked".into()),
         }],
         dry_runs: Vec::new(),
         rotations: Vec::from_iter(

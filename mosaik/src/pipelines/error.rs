@@ -62,7 +62,7 @@ pub enum ItemFailure {
     },
     /// Three handlers were lost while they had the item, which may have killed them.
     #[error(
-        "three handlers of {stage} were lost while they had the item, which may have killed them"
+        "three handlers of {stage} were lost while they had the item, which may have killed them or blocked their threads"
     )]
     HandlersLost {
         /// The function's name.

@@ -13,8 +13,8 @@ const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_s
 pub(super) struct HandlerRequest {
     /// True if the item must have the handler to itself.
     pub(super) is_suspect: bool,
-    /// The handler at which it has just failed. It goes there only if there is no other.
-    pub(super) avoid: Option<PeerId>,
+    /// The handlers at which it has failed. It goes there only if there is no other.
+    pub(super) failed_at: Vec<PeerId>,
     pub(super) assigned: oneshot::Sender<PeerId>,
 }
 
@@ -25,6 +25,8 @@ struct HandlerLoad {
     /// The most calls for now. It drops with a refusal, and then grows again.
     limit: usize,
     has_suspect: bool,
+    /// True if it was too busy for the latest call.
+    is_busy: bool,
     /// The number of its latest assignment, so that idle handlers alternate.
     last_assignment: u64,
     /// The end of its pause, and the error that has caused it.
@@ -75,8 +77,9 @@ impl HandlerTable {
 
     /// Returns the reason why no handler takes items, if none does.
     pub(super) fn outage(&self) -> Option<String> {
-        if self.handlers.values().any(HandlerLoad::is_serving) {
-            return None;
+        let mut serving = self.handlers.values().filter(|handler| handler.is_serving()).peekable();
+        if serving.peek().is_some() {
+            return serving.all(|handler| handler.is_busy).then(|| "all are busy".into());
         }
 
         let mut connected = self.handlers.values().filter(|handler| handler.rank.is_some());
@@ -99,6 +102,7 @@ impl HandlerTable {
                 calls: 0,
                 limit: self.concurrency,
                 has_suspect: false,
+                is_busy: false,
                 last_assignment: 0,
                 refusal: None,
                 pauses: PAUSES,
@@ -123,6 +127,7 @@ impl HandlerTable {
         let Some(handler) = self.handlers.get_mut(&peer) else { return };
         handler.calls -= 1;
         handler.has_suspect = false;
+        handler.is_busy = error == Some(&AttemptError::Busy);
 
         match error {
             Some(AttemptError::Busy) => handler.limit = handler.limit.min(handler.calls),
@@ -145,22 +150,39 @@ impl HandlerTable {
         self.assign();
     }
 
-    /// Gives each waiting item the best handler with capacity, until the oldest finds none.
+    /// Gives each waiting item the best handler with capacity, oldest first.
     fn assign(&mut self) {
-        while let Some(oldest) = self.waiting.first_entry() {
-            let request = oldest.get();
-            let avoid = request.avoid.filter(|avoid| {
-                self.handlers.iter().any(|(peer, handler)| peer != avoid && handler.is_serving())
-            });
+        let mut next = 0;
+        while let Some((&sequence, request)) = self.waiting.range(next..).next() {
+            next = sequence + 1;
+            if !self.handlers.values().any(|handler| handler.takes(request)) {
+                return;
+            }
+
+            let is_untried = |peer: &PeerId| !request.failed_at.contains(peer);
+            let has_untried = self
+                .handlers
+                .iter()
+                .any(|(peer, handler)| is_untried(peer) && handler.is_serving());
             let best = self
                 .handlers
                 .iter_mut()
-                .filter(|(peer, handler)| Some(**peer) != avoid && handler.takes(request))
+                .filter(|(peer, handler)| {
+                    (is_untried(peer) || !has_untried) && handler.takes(request)
+                })
                 .min_by_key(|(_, handler)| (handler.rank, handler.calls, handler.last_assignment));
-            let Some((peer, handler)) = best else { return };
 
-            let request = oldest.remove();
-            if request.assigned.send(*peer).is_ok() {
+            // Later items may have the handlers that this one avoids, but a suspect needs one to run empty.
+            let Some((peer, handler)) = best else {
+                if request.is_suspect {
+                    return;
+                }
+                continue;
+            };
+
+            if let Some(request) = self.waiting.remove(&sequence)
+                && request.assigned.send(*peer).is_ok()
+            {
                 self.assignments += 1;
                 handler.calls += 1;
                 handler.has_suspect = request.is_suspect;
@@ -186,7 +208,7 @@ mod tests {
         is_suspect: bool,
     ) -> oneshot::Receiver<PeerId> {
         let (assigned, handler) = oneshot::channel();
-        table.request(sequence, HandlerRequest { is_suspect, avoid: None, assigned });
+        table.request(sequence, HandlerRequest { is_suspect, failed_at: Vec::new(), assigned });
         handler
     }
 
@@ -198,6 +220,20 @@ mod tests {
 
         let expected = [None, Some(1), Some(1), Some(2), Some(2)].map(|seed| seed.map(peer));
         assert_eq!(requests.map(|mut request| request.try_recv().ok()), expected);
+    }
+
+    #[test]
+    fn retry_that_waits_for_another_handler_holds_no_item_back() {
+        let mut table = HandlerTable::new(1);
+        table.update(vec![(peer(1), 0), (peer(2), 1)], Instant::now());
+        let _hanging = request(&mut table, 0, false);
+
+        let (assigned, mut retry) = oneshot::channel();
+        table.request(1, HandlerRequest { is_suspect: false, failed_at: vec![peer(2)], assigned });
+        assert_eq!(request(&mut table, 2, false).try_recv(), Ok(peer(2)));
+
+        table.release(peer(1), None, Instant::now());
+        assert_eq!(retry.try_recv(), Ok(peer(1)));
     }
 
     #[test]

@@ -88,10 +88,14 @@ impl Pipelines {
         reports
     }
 
-    /// Waits for all items until the end of the node's drain, and gives up the rest.
+    /// Waits for all items during the node's drain, and gives up the rest.
     pub(crate) async fn drain(&self) {
+        // The last twelfth is for the program, which gets those items back in their receipts.
+        let end = self.shutdown.drain_end();
+        let deadline = end - (end - self.shutdown.start_time()) / 12;
+
         self.items.close();
-        if timeout_at(self.shutdown.drain_end(), self.items.wait()).await.is_err() {
+        if timeout_at(deadline, self.items.wait()).await.is_err() {
             for source in self.sources.open() {
                 source.log_given_up();
             }

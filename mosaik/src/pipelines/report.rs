@@ -13,7 +13,8 @@ use serde::{Deserialize, Serialize};
 use super::window::Window;
 use crate::{
     id::{FunctionId, GroupId, UniqueId},
-    telemetry::{self, Metered, Reasons, Sample},
+    telemetry::{self, Metered, Meters, Reasons, Sample},
+    util::weak_list::WeakList,
 };
 
 /// The age of the oldest item from which a pipeline counts as stalled.
@@ -45,6 +46,8 @@ pub struct PipelineReport {
     pub retries: u64,
     /// The number of items that have ended with an [`ItemError`](super::ItemError).
     pub failed: u64,
+    /// The kind of the latest failure in the last minute, such as `panicked`. The log has its cause.
+    pub recent_failure: Option<String>,
 }
 
 impl PipelineReport {
@@ -87,8 +90,33 @@ impl Metered for PipelineMeter {
 
         sample.of(id, &telemetry::PIPELINE_SUBMITTED, usage.submitted);
         sample.of(id, &telemetry::PIPELINE_WINDOW, usage.items);
-        sample.of(id, &telemetry::PIPELINE_OLDEST, usage.age.as_secs());
         sample.of(id, &telemetry::PIPELINE_RETRIES, self.retries.load(Relaxed));
         self.failures.sample(sample, &telemetry::PIPELINE_FAILURES, Some(id));
+    }
+}
+
+/// The age of the oldest item. A node's sources of one pipeline share it, since their metrics are added up.
+pub(super) struct AgeMeter {
+    name: Arc<str>,
+    pub(super) windows: WeakList<Window>,
+}
+
+impl AgeMeter {
+    pub(super) fn start(name: &Arc<str>, meters: &Meters) -> Arc<Self> {
+        let meter = Arc::new(Self { name: name.clone(), windows: WeakList::default() });
+        meters.add(meter.clone());
+        meter
+    }
+}
+
+impl Metered for AgeMeter {
+    fn intent(&self) -> Option<&Arc<str>> {
+        Some(&self.name)
+    }
+
+    fn sample(&self, sample: &mut Sample) {
+        let age =
+            self.windows.open().iter().map(|window| window.usage().age).max().unwrap_or_default();
+        sample.of(UniqueId::hash(self.name.as_bytes()), &telemetry::PIPELINE_OLDEST, age.as_secs());
     }
 }

@@ -8,8 +8,6 @@ use crate::{functions::AttemptError, util::backoff::Backoff};
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(5));
 /// The number of panics, and of lost handlers, with which an item fails.
 const MAX_CRASHES: u32 = 3;
-/// All sources notice a lost handler at once. With its jitter, this pause keeps their suspects apart.
-const SUSPECT_PAUSE: Duration = Duration::from_secs(1);
 
 /// The failed attempts of one item at one stage.
 pub(super) struct Retries {
@@ -20,20 +18,11 @@ pub(super) struct Retries {
     lost_handlers: u32,
     /// The number of attempts in which the function may have run.
     pub(super) runs: u32,
-    /// True if one of them had no outcome.
-    pub(super) is_in_doubt: bool,
 }
 
 impl Retries {
     pub(super) const fn new(retry_for: Duration) -> Self {
-        Self {
-            time_left: retry_for,
-            pauses: PAUSES,
-            panics: 0,
-            lost_handlers: 0,
-            runs: 0,
-            is_in_doubt: false,
-        }
+        Self { time_left: retry_for, pauses: PAUSES, panics: 0, lost_handlers: 0, runs: 0 }
     }
 
     /// Returns true if the next lost handler fails the item, which therefore must run alone.
@@ -55,7 +44,6 @@ impl Retries {
         self.runs = self
             .runs
             .saturating_add(u32::from(!matches!(error, Busy | Unavailable(_) | Unsupported(_))));
-        self.is_in_doubt |= matches!(error, NoResult(_) | Panicked | Interrupted | Lost);
         self.panics += u32::from(*error == Panicked);
         self.lost_handlers += u32::from(*error == Lost);
 
@@ -63,7 +51,6 @@ impl Retries {
             Lost if self.lost_handlers == MAX_CRASHES => {
                 Err(ItemFailure::HandlersLost { stage: stage.into() })
             }
-            Lost if self.is_suspect() => Ok(SUSPECT_PAUSE),
             Lost | Busy | Unavailable(_) | Interrupted => Ok(Duration::ZERO),
             Panicked if self.panics == MAX_CRASHES => {
                 Err(ItemFailure::Panicked { stage: stage.into() })

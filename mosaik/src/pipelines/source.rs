@@ -13,14 +13,17 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep},
+};
 use tokio_util::sync::DropGuard;
 use tracing::Instrument;
 
 use super::{
     ItemFailure, ItemId, PipelineReport, Pipelines,
     end::GroupEnd,
-    report::{PipelineMeter, STALLED_AFTER},
+    report::{AgeMeter, PipelineMeter, STALLED_AFTER},
     stage::StageRunner,
     window::{ItemPosition, ItemProgress, Window},
 };
@@ -33,6 +36,8 @@ use crate::{
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// The same for failed items with one kind of cause.
 const FAILURE_INTERVAL: Duration = Duration::from_secs(1);
+/// The time for which reports name a failure.
+const RECENT: Duration = Duration::from_secs(60);
 
 /// The settings that a builder collects.
 pub(super) struct SourceParts {
@@ -54,6 +59,8 @@ pub(super) struct Source {
     group: Option<GroupEnd>,
     window: Arc<Window>,
     meter: Arc<PipelineMeter>,
+    age: Arc<AgeMeter>,
+    latest_failure: Mutex<Option<(Instant, &'static str)>>,
     logged_at: Mutex<BTreeMap<&'static str, Instant>>,
     _tasks: DropGuard,
 }
@@ -75,6 +82,11 @@ impl Source {
         });
         node.telemetry.add(meter.clone());
 
+        let namesake = node.sources.open().into_iter().find(|source| source.name == name);
+        let age = namesake
+            .map_or_else(|| AgeMeter::start(&name, &node.telemetry), |source| source.age.clone());
+        age.windows.add(&window);
+
         let id = u64::from_le_bytes(node.random.bytes());
         let source = Arc::new(Self {
             node,
@@ -85,6 +97,8 @@ impl Source {
             group,
             window,
             meter,
+            age,
+            latest_failure: Mutex::default(),
             logged_at: Mutex::default(),
             _tasks: tasks.cancel_on_drop(),
         });
@@ -148,7 +162,13 @@ impl Source {
     }
 
     pub(super) fn on_failure(&self, item: &Item, cause: &ItemFailure) {
+        // The drain has counted the items that it has given up.
+        if self.node.tasks.token().is_cancelled() {
+            return;
+        }
+
         self.meter.failures.count(cause.label());
+        *self.latest_failure.lock() = Some((Instant::now(), cause.label()));
 
         if self.should_log(cause.label(), FAILURE_INTERVAL) {
             let outcome = if item.is_in_doubt.load(SeqCst) {
@@ -165,7 +185,7 @@ impl Source {
         if let PipelineReport { name, window, waits_for: Some(waits_for), .. } = self.report() {
             self.meter.failures.add(ItemFailure::Stopped.label(), window);
             tracing::error!(
-                "pipeline {name} gives up {window} items at the end of the drain; the oldest waits for {waits_for}. Stop sources first, or raise --shutdown-timeout"
+                "pipeline {name} gives up {window} items at the end of the drain; the oldest waits for {waits_for}. Stop submitting before its stages or its group stop, or raise --shutdown-timeout"
             );
         }
     }
@@ -186,6 +206,7 @@ impl Source {
             None => self.group.as_ref().map(GroupEnd::describe_wait),
         });
 
+        let recent_failure = self.latest_failure.lock().filter(|(at, _)| at.elapsed() < RECENT);
         PipelineReport {
             name: self.name.to_string(),
             stages: self.stages.iter().map(|stage| stage.report()).collect(),
@@ -198,6 +219,7 @@ impl Source {
             submitted: usage.submitted,
             retries: self.meter.retries.load(Relaxed),
             failed: self.meter.failures.total(),
+            recent_failure: recent_failure.map(|(_, kind)| kind.into()),
         }
     }
 }
@@ -253,8 +275,21 @@ impl Item {
         self.source.window.set_progress(self.position, progress);
     }
 
+    pub(super) fn count_result(&self, bytes: usize) {
+        self.source.window.count_result(self.position, bytes);
+    }
+
+    pub(super) fn wait_for_memory(&self) -> Option<oneshot::Receiver<()>> {
+        self.source.window.wait_for_memory(self.position)
+    }
+
     pub(super) async fn wait_for_key(&self) {
         self.source.window.wait_for_key(self.position).await;
+
+        // An earlier item that was given up has released the key too. This task ends at its next wait.
+        if self.source.node.tasks.token().is_cancelled() {
+            std::future::pending::<()>().await;
+        }
     }
 
     pub(super) fn release_key(&self) {

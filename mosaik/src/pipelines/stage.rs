@@ -73,7 +73,7 @@ impl StageRunner {
         let source = item.source();
         let is_end = source.is_end(self.position);
         let mut retries = Retries::new(source.retry_for);
-        let mut avoid = None;
+        let mut failed_at = Vec::new();
 
         loop {
             let attempt = ItemAttempt {
@@ -81,7 +81,12 @@ impl StageRunner {
                 attempt: retries.runs.saturating_add(1),
                 is_suspect: retries.is_suspect(),
             };
-            let peer = self.wait_for_handler(attempt, avoid).await?;
+            let peer = self.wait_for_handler(attempt, failed_at.clone()).await?;
+            if let Some(memory_freed) = item.wait_for_memory() {
+                self.handlers.lock().release(peer, None, Instant::now());
+                memory_freed.await.or(Err(ItemFailure::Stopped))?;
+                continue;
+            }
 
             item.set_in_doubt(is_end);
             let started = Instant::now();
@@ -89,17 +94,25 @@ impl StageRunner {
             let response = Box::pin(self.caller.call(peer, &request, attempt)).await;
             self.handlers.lock().release(peer, response.as_ref().err(), Instant::now());
 
+            let bytes = response.as_ref().map_or(0, StageResponse::bytes);
             let Err(error) = response.and_then(&mut *read) else {
                 item.set_progress(ItemProgress { stage: self.position + 1, error: None });
+                item.count_result(bytes);
                 return Ok(());
             };
 
             let pause = retries.on_error(self.caller.name(), &error, started.elapsed());
-            item.set_in_doubt(is_end && retries.is_in_doubt);
+            item.set_in_doubt(is_end && retries.runs > 0);
             let pause = source.node.random.jittered(pause?, 0.5);
 
             if !matches!(error, AttemptError::Busy | AttemptError::Unavailable(_)) {
-                avoid = Some(peer);
+                // Once it has been at all handlers, the next round begins.
+                if failed_at.contains(&peer) {
+                    failed_at.clear();
+                }
+                failed_at.push(peer);
+
+                retries.on_pause(pause);
                 item.set_progress(ItemProgress {
                     stage: self.position,
                     error: Some(error.to_string()),
@@ -107,7 +120,6 @@ impl StageRunner {
                 source.on_retry(self.caller.name(), peer, &error);
             }
             if !pause.is_zero() {
-                retries.on_pause(pause);
                 sleep(pause).await;
             }
         }
@@ -116,12 +128,12 @@ impl StageRunner {
     async fn wait_for_handler(
         &self,
         attempt: ItemAttempt,
-        avoid: Option<PeerId>,
+        failed_at: Vec<PeerId>,
     ) -> Result<PeerId, ItemFailure> {
         self.update_if_stale();
 
         let (assigned, handler) = oneshot::channel();
-        let request = HandlerRequest { is_suspect: attempt.is_suspect, avoid, assigned };
+        let request = HandlerRequest { is_suspect: attempt.is_suspect, failed_at, assigned };
         {
             let mut handlers = self.handlers.lock();
             let had_waiting = handlers.has_waiting();

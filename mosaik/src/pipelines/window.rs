@@ -45,12 +45,34 @@ struct WindowState {
     items: BTreeMap<u64, WindowItem>,
     /// The items that hold later ones of their key back. One that waits for earlier ones has a sender.
     ordered: BTreeMap<ItemPosition, Option<oneshot::Sender<()>>>,
+    /// The sum of all items' `growth`.
+    growth: usize,
+    /// The items that wait until that is lower, by sequence number.
+    deferred: BTreeMap<u64, oneshot::Sender<()>>,
+}
+
+impl WindowState {
+    fn is_oldest(&self, sequence: u64) -> bool {
+        self.items.keys().next() == Some(&sequence)
+    }
+
+    fn resume_deferred(&mut self) {
+        let Some(&first) = self.deferred.keys().next() else { return };
+        if (self.growth < MAX_BYTES || self.is_oldest(first))
+            && let Some(waiter) = self.deferred.remove(&first)
+        {
+            // The item may have been given up.
+            let _ = waiter.send(());
+        }
+    }
 }
 
 struct WindowItem {
     submitted_at: Instant,
     progress: ItemProgress,
-    _capacity: OwnedSemaphorePermit,
+    /// The bytes by which its largest result has exceeded its share of the capacity.
+    growth: usize,
+    capacity: OwnedSemaphorePermit,
 }
 
 /// A window at one moment.
@@ -76,14 +98,15 @@ impl Window {
         let _first = self.admission_order.lock().await;
         let share = bytes.clamp(MAX_BYTES / MAX_ITEMS, MAX_BYTES) as u32;
         let capacity = self.capacity.clone().acquire_many_owned(share).await;
-        let _capacity = capacity.expect("the semaphore is never closed");
+        let capacity = capacity.expect("the semaphore is never closed");
 
         let mut state = self.state.lock();
         let position = ItemPosition { key, sequence: state.submitted };
         let item = WindowItem {
             submitted_at: Instant::now(),
             progress: ItemProgress::default(),
-            _capacity,
+            growth: 0,
+            capacity,
         };
         state.submitted += 1;
         state.items.insert(position.sequence, item);
@@ -95,6 +118,32 @@ impl Window {
         if let Some(item) = self.state.lock().items.get_mut(&position.sequence) {
             item.progress = progress;
         }
+    }
+
+    /// Records the size of a stage's result.
+    pub(super) fn count_result(&self, position: ItemPosition, bytes: usize) {
+        let state = &mut *self.state.lock();
+        if let Some(item) = state.items.get_mut(&position.sequence) {
+            let more = bytes.saturating_sub(item.capacity.num_permits() + item.growth);
+            item.growth += more;
+            state.growth += more;
+        }
+    }
+
+    /// Returns a signal to wait for if the item must not call a stage now, because results have outgrown
+    /// their items by the size of the window. The oldest item goes on, and so do those that have grown.
+    pub(super) fn wait_for_memory(&self, position: ItemPosition) -> Option<oneshot::Receiver<()>> {
+        let mut state = self.state.lock();
+        if state.growth < MAX_BYTES
+            || state.is_oldest(position.sequence)
+            || state.items.get(&position.sequence)?.growth > 0
+        {
+            return None;
+        }
+
+        let (sender, freed) = oneshot::channel();
+        state.deferred.insert(position.sequence, sender);
+        Some(freed)
     }
 
     /// Waits until all earlier items of the key have [released](Self::release_key) it.
@@ -142,7 +191,14 @@ impl Window {
 
     pub(super) fn remove(&self, position: ItemPosition) {
         self.release_key(position);
-        self.state.lock().items.remove(&position.sequence);
+
+        let mut state = self.state.lock();
+        let item = state.items.remove(&position.sequence);
+        state.growth -= item.map_or(0, |item| item.growth);
+
+        // Two for one, so that their number grows again without waking all at once.
+        state.resume_deferred();
+        state.resume_deferred();
     }
 
     pub(super) fn usage(&self) -> WindowUsage {

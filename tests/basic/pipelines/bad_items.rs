@@ -42,6 +42,7 @@ async fn failing_item_holds_only_its_key_back_for_five_minutes(nodes: [Network; 
     assert_eq!(cause_of(bad, BAD).await, expected);
     assert!((secs(300)..secs(305)).contains(&started.elapsed()), "{:?}", started.elapsed());
     assert_applied(&members[0], receipts).await;
+    assert_eq!(pipeline.report().recent_failure.unwrap(), "retries_exhausted");
     assert_eq!((pipeline.report().failed, log.count("has failed an item")), (1, 1));
 }
 
@@ -65,8 +66,9 @@ async fn third_panic_of_a_stage_and_first_of_the_command_fail_the_item(nodes: [N
 }
 
 #[mosaik::network_test(sim)]
-async fn broken_handler_beside_a_sound_one_fails_no_item(nodes: [Network; 4]) {
-    let _broken = check::serve_with(&nodes[0], async |_, _| panic!("a bad build"));
+async fn broken_handlers_beside_a_sound_one_fail_no_item(nodes: [Network; 4]) {
+    let _broken =
+        [0, 2].map(|at| check::serve_with(&nodes[at], async |_, _| panic!("a bad build")));
     let _sound = check::serve(&nodes[1]);
     let (members, pipeline) = start(&nodes).await;
 
@@ -108,7 +110,7 @@ async fn deadly_item_costs_three_handlers_and_no_other_item(nodes: [Network; 8])
 }
 
 #[mosaik::network_test(sim)]
-async fn function_at_the_end_that_times_out_leaves_the_outcome_unknown(nodes: [Network; 2]) {
+async fn function_at_the_end_that_keeps_failing_leaves_the_outcome_unknown(nodes: [Network; 2]) {
     let _check = check::serve(&nodes[0]);
     let _store = store::serve_with(&nodes[0], async |number, _| match number {
         0 => Err("full".into()),
@@ -119,7 +121,7 @@ async fn function_at_the_end_that_times_out_leaves_the_outcome_unknown(nodes: [N
     assert!(
         matches!(
             outcomes[..],
-            [Err(ItemError::Failed { item: 0, .. }), Err(ItemError::Unknown { item: 1, .. })]
+            [Err(ItemError::Unknown { item: 0, .. }), Err(ItemError::Unknown { item: 1, .. })]
         ),
         "{outcomes:?}"
     );

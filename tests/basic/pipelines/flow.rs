@@ -95,7 +95,7 @@ async fn function_at_the_end_gets_one_item_of_a_key_at_a_time(nodes: [Network; 2
 async fn store_all(number: u64);
 
 #[mosaik::network_test(sim)]
-async fn sources_share_a_handler_at_its_concurrency(nodes: [Network; 3]) {
+async fn sources_and_callers_share_a_handler_at_its_concurrency(nodes: [Network; 3]) {
     let _handler = store::serve_with(&nodes[0], async |_, _| {
         sleep(secs(1)).await;
         Ok(())
@@ -105,8 +105,9 @@ async fn sources_share_a_handler_at_its_concurrency(nodes: [Network; 3]) {
 
     let started = Instant::now();
     join_all(submit(&other, 0..16).await).await;
+    store::caller(&nodes[2]).call(0).await.unwrap();
 
-    assert!(started.elapsed() < secs(6), "{:?}", started.elapsed());
+    assert!(started.elapsed() < secs(8), "{:?}", started.elapsed());
     assert_eq!((other.report().retries, other.report().failed), (0, 0));
 }
 
@@ -185,4 +186,49 @@ async fn unsuitable_group_refuses_items_at_once(nodes: [Network; 4]) {
             "{error}"
         );
     }
+}
+
+#[mosaik::function("tests.load", concurrency = 2)]
+async fn load(_: u64) -> mosaik::Bytes {
+    vec![0; 1 << 20].into()
+}
+
+#[mosaik::function("tests.measure")]
+async fn measure(file: mosaik::Bytes) -> usize {
+    file.len()
+}
+
+#[mosaik::pipeline(through(load), into = measure)]
+async fn sizes(number: u64) -> usize;
+
+#[mosaik::network_test(sim)]
+async fn large_results_hold_further_items_back(nodes: [Network; 2]) {
+    let handler = load::serve(&nodes[0]).unwrap();
+    let receipts = submit(&sizes::open(&nodes[1]), 0..60).await;
+    sleep(secs(30)).await;
+    assert!((16..20).contains(&handler.stats().served()), "{handler:?}");
+
+    let _end = measure::serve(&nodes[0]);
+    assert_eq!(futures::future::try_join_all(receipts).await.unwrap(), [1 << 20; 60]);
+}
+
+#[mosaik::function("tests.secret", require = |_| true)]
+async fn secret(_: u64) -> Result<(), String> {
+    Err("account 4711".into())
+}
+
+#[mosaik::pipeline(into = secret)]
+async fn secrets(number: u64);
+
+#[mosaik::network_test(sim)]
+async fn report_hides_the_error_of_a_restricted_stage(nodes: [Network; 1]) {
+    let _handler = secret::serve(&nodes[0]);
+    let pipeline = secrets::open(&nodes[0]);
+    submit(&pipeline, 0..1).await;
+
+    eventually(secs(10), "a retry", || pipeline.report().retries > 0).await;
+    assert_eq!(
+        pipeline.report().waits_for.unwrap(),
+        "a retry of tests.secret: the source's log has the error"
+    );
 }

@@ -62,14 +62,19 @@ async fn items_that_outlast_the_drain_get_true_receipts(nodes: [Network; 4]) {
     let (_members, pipeline) = start(&nodes).await;
     nodes.partition(&[&[0, 1, 2], &[3]]);
 
-    let receipts = submit(&pipeline, 0..2).await;
-    nodes[3].drain().await;
+    let receipts = submit(&pipeline, 0..5).await;
+    let _guard = nodes[3].drain_guard();
+    let outcomes = tokio::select! {
+        biased;
+        () = nodes[3].drain() => panic!("the program has no time for its receipts"),
+        outcomes = join_all(receipts) => outcomes,
+    };
 
-    let outcomes = join_all(receipts).await;
+    assert!(matches!(outcomes[4], Err(ItemError::Failed { item: 4, .. })), "it has the key of 0");
     assert!(matches!(outcomes[0], Err(ItemError::Failed { item: 0, cause: ItemFailure::Stopped })));
     assert!(matches!(
         outcomes[1],
         Err(ItemError::Unknown { item: 1, cause: ItemFailure::Stopped })
     ));
-    assert_eq!(log.count("pipeline tests.admit gives up 2 items"), 1);
+    assert_eq!(log.count("pipeline tests.admit gives up 5 items"), 1);
 }

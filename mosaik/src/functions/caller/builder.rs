@@ -36,6 +36,7 @@ pub struct Builder<'f, Req, Res, E = ()> {
     preferences: Preferences,
     call_timeout: Duration,
     is_idempotent: bool,
+    is_restricted: bool,
     #[debug(skip)]
     online_when: Box<CallerOnlineWhen>,
     #[debug(skip)]
@@ -53,6 +54,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
             preferences: Preferences::default(),
             call_timeout: functions.0.config.call_timeout,
             is_idempotent: false,
+            is_restricted: false,
             online_when: Box::new(|conditions| conditions),
             types: PhantomData,
         }
@@ -116,6 +118,13 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
     /// response is lost, is then retried, at another handler if there is one.
     pub const fn idempotent(mut self) -> Self {
         self.is_idempotent = true;
+        self
+    }
+
+    /// Declares that handlers have a `require`.
+    #[doc(hidden)]
+    pub const fn __restricted(mut self) -> Self {
+        self.is_restricted = true;
         self
     }
 
@@ -190,7 +199,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
             is_idempotent: self.is_idempotent,
             require,
             validators: of_handlers,
-            needs_ticket: !of_callers.is_empty(),
+            is_restricted: self.is_restricted || !of_callers.is_empty(),
             meter,
             ..CallerState::new::<Req, Res, E>(self.functions, id, name, zone, known)
         };

@@ -69,8 +69,8 @@ pub(in crate::functions) struct CallerState {
     pub(in crate::functions) fidelity: Fidelity,
     pub(super) require: Vec<Require>,
     pub(in crate::functions) validators: Validators,
-    /// True if only callers with a ticket may see its responses.
-    pub(super) needs_ticket: bool,
+    /// True if handlers are known not to serve every peer.
+    pub(super) is_restricted: bool,
     /// The trust zone in which the function is.
     pub(in crate::functions) zone: Option<&'static ZoneLabel>,
     pub(super) meter: Arc<CallerMeter>,
@@ -198,7 +198,7 @@ impl CallerState {
             fidelity: Fidelity::Lossy,
             require: Vec::new(),
             validators: Vec::new(),
-            needs_ticket: false,
+            is_restricted: false,
             zone,
             meter: Arc::new(CallerMeter::new(id, None)),
         }

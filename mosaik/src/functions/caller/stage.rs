@@ -101,7 +101,7 @@ impl AttemptError {
             }
             RequestError::Refused(HandlerFailure) => Self::Panicked,
             RequestError::TimedOut | RequestError::Refused(Timeout) => {
-                Self::NoResult("the call has timed out".into())
+                Self::NoResult("the call has exceeded the function's `timeout`".into())
             }
             error => Self::NoResult(error.to_string()),
         }
@@ -112,6 +112,10 @@ impl AttemptError {
 pub(crate) struct StageResponse(ResponseDecoder, Bytes);
 
 impl StageResponse {
+    pub(crate) fn bytes(&self) -> usize {
+        self.1.len()
+    }
+
     pub(crate) fn decode<Res: Sent, E: Sent + Debug>(self) -> Result<Res, AttemptError> {
         let Self(decoder, response) = self;
         let decoded: Result<Res, CallError<E>> = match CallResponseKind::split(&response) {
@@ -154,7 +158,7 @@ impl StageCaller {
 
     /// Returns true if not every peer may see the function's errors.
     pub(crate) fn is_confidential(&self) -> bool {
-        self.core.needs_ticket || self.core.zone.is_some()
+        self.core.is_restricted || self.core.zone.is_some()
     }
 
     pub(crate) fn encode<Req: Sent>(&self, request: &Req) -> Result<Bytes, CallError<()>> {
@@ -238,9 +242,8 @@ impl StageCaller {
         let functions = &core.functions.0;
         let handler = self.connected_candidate(peer).ok_or_else(AttemptError::unreachable)?;
 
-        // A suspect must not be blamed for a handler that was dead before.
-        if item.is_suspect && !Box::pin(self.responds(&handler.entry)).await {
-            return Err(AttemptError::unreachable());
+        if item.is_suspect {
+            Box::pin(self.reserve(&handler.entry, item)).await?;
         }
 
         let span = spans::call(&core.name, functions.tasks.ids());
@@ -275,22 +278,31 @@ impl StageCaller {
         }
     }
 
-    /// Returns true if the handler's node responds to a request for its types.
-    async fn responds(&self, handler: &PeerEntry) -> bool {
-        let Some(link) = self.core.functions.0.transport.link(handler.id()) else {
-            return *handler.id() == self.core.functions.0.transport.id();
-        };
-
+    /// Reserves a handler for a suspect, by a request for its types.
+    async fn reserve(&self, handler: &PeerEntry, item: ItemAttempt) -> Result<(), AttemptError> {
         let inquiry = PreparedRequest::new(NO_TYPES, Bytes::new());
-        let head =
-            self.core.head(handler, &inquiry, &Search::default(), self.silence_limit()).to_bytes();
+        let head = self
+            .core
+            .head(handler, &inquiry, &Search::of_item(item, None), self.silence_limit())
+            .to_bytes();
+
         let response = async {
-            round_trip(link.open_exchange(StreamKind::Call).await, &head, inquiry.body).await
+            let link = self.core.functions.0.transport.reach(handler.address().clone()).await;
+            let opened = link
+                .map_err(|_| AttemptError::unreachable())?
+                .open_exchange(StreamKind::Call)
+                .await;
+            match round_trip(opened, &head, inquiry.body).await {
+                Ok(_) | Err(RequestError::Refused(CloseReason::SchemaMismatch)) => Ok(()),
+                Err(RequestError::Refused(reason)) => {
+                    Err(AttemptError::of_skip(HandlerSkipReason::Refused(reason)))
+                }
+                Err(_) => Err(AttemptError::unreachable()),
+            }
         };
-        matches!(
-            timeout(self.silence_limit(), response).await,
-            Ok(Ok(_) | Err(RequestError::Refused(_)))
-        )
+        timeout(self.silence_limit(), response)
+            .await
+            .unwrap_or_else(|_| Err(AttemptError::unreachable()))
     }
 
     /// Returns a time after which the connection to a killed handler has surely ended.

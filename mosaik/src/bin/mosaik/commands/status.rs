@@ -16,7 +16,7 @@ use crate::{
     select,
 };
 
-/// The exit code if all groups serve, but one lacks a member, a node is not ready, or a pipeline waits.
+/// The exit code if all groups serve, but one lacks a member, a node is not ready, or a pipeline waits or fails.
 const DEGRADED: u8 = 3;
 /// The most groups or pipelines, and the most findings on the screen.
 const MAX_ROWS: usize = 10;

@@ -25,6 +25,14 @@ pub fn check(observer: &Observer, pipelines: &[PipelineOverview]) -> Vec<Finding
             findings.push(Finding::warning(CHECK, text, advice));
         }
 
+        if let Some(kind) = &report.recent_failure {
+            let text = format!(
+                "{name} has failed {} items, the latest within a minute ({kind})",
+                report.failed
+            );
+            findings.push(Finding::warning(CHECK, text, "the source's log has the cause"));
+        }
+
         if report.is_stalled
             && let Some(waits_for) = &report.waits_for
         {
