@@ -72,17 +72,27 @@ pub async fn run(network: &Network, mut orders: mpsc::Receiver<Order>) -> anyhow
     tokio::select! {
         ended = leaders => ended,
         ended = handle_orders => ended,
-        ended = count(&group, is_enabled) => ended,
+        ended = count(&group, network.local().id(), is_enabled) => ended,
     }
 }
 
 /// Counts while `enabled` is true. A command in flight always runs to completion.
-async fn count(group: &CountsHandle, mut enabled: watch::Receiver<bool>) -> anyhow::Result<()> {
+async fn count(
+    group: &CountsHandle,
+    local: PeerId,
+    mut enabled: watch::Receiver<bool>,
+) -> anyhow::Result<()> {
     let mut counted = 0;
     loop {
         enabled.wait_for(|enabled| *enabled).await?;
         while *enabled.borrow() {
-            let count = count_one(group).await?;
+            let count = match count_one(group).await {
+                // The command is committed, but this member was too slow to get its response.
+                Err(CommandError::Lagging { .. }) => {
+                    read(group).await?.get(&local).copied().unwrap_or(0)
+                }
+                count => count.context("a command failed")?,
+            };
             counted += 1;
             ensure!(
                 count == counted,
@@ -95,7 +105,7 @@ async fn count(group: &CountsHandle, mut enabled: watch::Receiver<bool>) -> anyh
     }
 }
 
-async fn count_one(group: &CountsHandle) -> anyhow::Result<u64> {
+async fn count_one(group: &CountsHandle) -> Result<u64, CommandError<Counts>> {
     loop {
         match group.count().await {
             Ok(count) => return Ok(count),
@@ -103,21 +113,21 @@ async fn count_one(group: &CountsHandle) -> anyhow::Result<u64> {
             Err(CommandError::Offline(_)) => {}
             // The command may have been applied. Resubmitting it could count twice.
             Err(CommandError::Timeout(pending)) => return retry_pending(pending).await,
-            Err(error) => return Err(error).context("a command failed"),
+            Err(error) => return Err(error),
         }
     }
 }
 
 /// Retries a timed-out command, which the group applies at most once.
-async fn retry_pending(mut pending: Pending<Counts>) -> anyhow::Result<u64> {
+async fn retry_pending(mut pending: Pending<Counts>) -> Result<u64, CommandError<Counts>> {
     loop {
         match pending.retry().await {
-            Ok(mut done) => {
-                let CountsReply::Count(count) = done.responses.pop().context("no response")?;
+            Ok(done) => {
+                let CountsReply::Count(count) = done.responses[0];
                 return Ok(count);
             }
             Err(CommandError::Timeout(again)) => pending = again,
-            Err(error) => return Err(error).context("a command failed"),
+            Err(error) => return Err(error),
         }
     }
 }
