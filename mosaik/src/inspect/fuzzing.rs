@@ -75,6 +75,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
             oldest_ms: 2,
             waits_for: Some("a response of check".into()),
             is_stalled: false,
+            is_draining: false,
             unusable: None,
             submitted: 3,
             retries: 4,

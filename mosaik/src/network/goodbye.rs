@@ -1,9 +1,9 @@
 //! The task that ends a node's start-up and later the node: it drains, takes the subsystems down from the top, and closes the socket.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
-use futures::future::{OptionFuture, join};
-use tokio::time::{Instant, sleep_until, timeout_at};
+use futures::future::{OptionFuture, join, join_all};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use super::identity::DataDir;
@@ -11,12 +11,18 @@ use crate::{
     discovery::Discovery,
     functions::Functions,
     groups::Groups,
+    id::{GroupId, PeerId, UniqueId},
+    inspect::Inspector,
     lifecycle::Shutdown,
     pipelines::Pipelines,
     streams::Streams,
     system::tasks::Tasks,
     transport::{CloseReason, Transport},
 };
+
+/// The pause between two requests for the report of a draining source, and the wait for its response.
+const POLL_PAUSE: Duration = Duration::from_millis(50);
+const POLL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// All that a node's shutdown acts on.
 pub(super) struct Goodbye {
@@ -29,6 +35,7 @@ pub(super) struct Goodbye {
     pub(super) functions: Functions,
     pub(super) groups: Groups,
     pub(super) pipelines: Pipelines,
+    pub(super) inspector: Inspector,
     pub(super) streams: Streams,
     pub(super) discovery: Discovery,
     pub(super) transport: Transport,
@@ -77,17 +84,43 @@ impl Goodbye {
             biased;
             () = self.shutdown.started() => {
                 let has_served = self.functions.withdraw();
-                self.pipelines.drain().await;
+                self.pipelines.drain(|group| self.wait_for_sources(group)).await;
                 self.shutdown.drain().await;
                 self.leaving.cancelled().await;
                 has_served
             }
             () = self.leaving.cancelled() => {
                 self.shutdown.start();
-                self.pipelines.drain().await;
+                self.pipelines.drain(|group| self.wait_for_sources(group)).await;
                 false
             }
         }
+    }
+
+    /// Waits while other members of a group drain a pipeline into it. If all stop at once, the last would
+    /// otherwise lack its quorum.
+    async fn wait_for_sources(&self, group: GroupId) {
+        let Some(member) = self.groups.member(&group) else { return };
+        let peers = Vec::from_iter(member.bonds().borrow().iter().map(|bonded| bonded.bond.peer()));
+
+        while join_all(peers.iter().map(|peer| self.drains_into(*peer, group)))
+            .await
+            .contains(&true)
+        {
+            sleep(POLL_PAUSE).await;
+        }
+    }
+
+    /// A peer that gives no report is not waited for.
+    async fn drains_into(&self, peer: PeerId, group: GroupId) -> bool {
+        let without_schemas = self.inspector.describe_one(peer, UniqueId::zero());
+        let Ok(Ok(report)) = timeout(POLL_TIMEOUT, without_schemas).await else { return false };
+
+        report.pipelines.iter().any(|pipeline| {
+            pipeline.is_draining
+                && pipeline.window > 0
+                && pipeline.group.as_ref().is_some_and(|(end, _)| *end == group)
+        })
     }
 
     /// Leaves groups and ends streams while the connections are still open, then notifies the peers.

@@ -443,6 +443,7 @@ impl NodeContext {
             functions: subsystems.functions.clone(),
             groups: subsystems.groups.clone(),
             pipelines: subsystems.pipelines.clone(),
+            inspector: subsystems.inspector.clone(),
             streams: subsystems.streams.clone(),
             discovery: discovery.clone(),
             transport: transport.clone(),

@@ -16,8 +16,9 @@ mod source;
 mod stage;
 mod window;
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
+use futures::future::join_all;
 use tokio::time::timeout_at;
 use tokio_util::task::TaskTracker;
 
@@ -33,6 +34,7 @@ pub use self::{
 };
 pub use crate::functions::ItemId;
 use crate::{
+    id::GroupId,
     lifecycle::Shutdown,
     system::{random::Random, tasks::Tasks},
     telemetry::Meters,
@@ -88,18 +90,25 @@ impl Pipelines {
         reports
     }
 
-    /// Waits for all items during the node's drain, and gives up the rest.
-    pub(crate) async fn drain(&self) {
+    /// Waits for all items during the node's drain, and gives up the rest. The groups in which
+    /// pipelines end stay open as long as `serve_others` runs for each, within the same time.
+    pub(crate) async fn drain<Fut: Future>(&self, serve_others: impl Fn(GroupId) -> Fut) {
         // The last twelfth is for the program, which gets those items back in their receipts.
         let end = self.shutdown.drain_end();
         let deadline = end - (end - self.shutdown.start_time()) / 12;
 
+        let sources = self.sources.open();
         self.items.close();
         if timeout_at(deadline, self.items.wait()).await.is_err() {
-            for source in self.sources.open() {
+            for source in &sources {
                 source.log_given_up();
             }
         }
         self.tasks.cancel();
+
+        let groups =
+            BTreeSet::from_iter(sources.iter().filter_map(|source| Some(source.report().group?.0)));
+        // A source that needs longer logs what it gives up.
+        let _ = timeout_at(deadline, join_all(groups.into_iter().map(serve_others))).await;
     }
 }

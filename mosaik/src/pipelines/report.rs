@@ -38,6 +38,8 @@ pub struct PipelineReport {
     pub waits_for: Option<String>,
     /// True if it has waited for 10 s or more.
     pub is_stalled: bool,
+    /// True if the node is stopping, and finishes its window.
+    pub is_draining: bool,
     /// The reason why `submit` refuses all items.
     pub unusable: Option<String>,
     /// The number of items that it has taken.

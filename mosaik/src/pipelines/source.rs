@@ -215,6 +215,7 @@ impl Source {
             oldest_ms: u64::try_from(usage.age.as_millis()).unwrap_or(u64::MAX),
             waits_for,
             is_stalled: usage.age >= STALLED_AFTER,
+            is_draining: self.node.shutdown.has_started(),
             unusable: self.unusable().map(String::from),
             submitted: usage.submitted,
             retries: self.meter.retries.load(Relaxed),

@@ -78,3 +78,24 @@ async fn items_that_outlast_the_drain_get_true_receipts(nodes: [Network; 4]) {
     ));
     assert_eq!(log.count("pipeline tests.admit gives up 5 items"), 1);
 }
+
+#[mosaik::network_test(sim, seeds = 3)]
+async fn nodes_with_all_roles_keep_the_quorum_for_each_other(nodes: [Network; 3]) {
+    let members = nodes.each_ref().map(|node| Chain::join(node, key()));
+    join_all(members.iter().map(|member| member.when().online())).await;
+
+    let programs =
+        nodes.iter().zip(members).zip([0, 0, 2]).map(async |((node, member), seconds)| {
+            let _handler = check::serve_with(node, async |seconds, _| {
+                sleep(secs(seconds)).await;
+                Ok(Ok(seconds))
+            });
+            let receipt = admit::open(node, &member).submit(seconds).await.unwrap();
+            node.drain().await;
+            node.leave().await;
+            receipt.await
+        });
+
+    let outcomes = join_all(programs).await;
+    assert!(outcomes.iter().all(Result::is_ok), "{outcomes:?}");
+}

@@ -214,8 +214,15 @@ async fn variants_with_aliases_are_matched_by_name_despite_equal_fingerprints() 
 
 #[test]
 fn header_of_a_usable_call_is_that_of_the_previous_release() {
-    let head =
-        CallHeader { function: 1, types: 2, wait_ms: 3, length: 4, trace: None, unusable: None };
+    let head = CallHeader {
+        function: 1,
+        types: 2,
+        wait_ms: 3,
+        length: 4,
+        trace: None,
+        unusable: None,
+        item: None,
+    };
     assert_eq!(head.to_bytes(), [1, 2, 3, 4, 0]);
     assert_eq!(decode_message::<CallHeader>(&[1, 2, 3, 4, 0]).unwrap().unusable, None);
 }

@@ -414,3 +414,22 @@ fn deadline(limit: Duration) -> Instant {
     let far = Duration::from_secs(86_400 * 365);
     Instant::now() + limit.min(far)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::groups::replica::state::MAX_RESPONSES;
+
+    #[test]
+    fn unbounded_calls_enter_a_full_queue_and_are_sent_as_far_as_responses_are_kept() {
+        let queue = Arc::new(Queue::new());
+        let submit =
+            |kind| queue.submit(EncodedCall::One("call".into()), kind, Duration::ZERO).is_ok();
+        assert!((0..=MAX_CALLS).all(|_| submit(Kind::Unbounded)));
+        assert!(!submit(Kind::Execute));
+        assert_eq!(queue.calls.lock().next_expiry(), None);
+
+        queue.open(SessionId(1));
+        assert_eq!(queue.take(u64::MAX, usize::MAX).unwrap().calls, MAX_RESPONSES as u64);
+    }
+}

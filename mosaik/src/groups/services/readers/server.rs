@@ -288,6 +288,7 @@ async fn has_diverged(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::groups::member::served_readers::ServedReaders;
 
     #[test]
     fn readers_have_one_snapshot_made_per_wait() {
