@@ -100,7 +100,7 @@ impl ConsoleFeeds {
         let mut views = self.views.subscribe();
         feed(move |mut page| async move {
             page.send(node).await?;
-            let mut shown = <[Bytes; 5]>::default();
+            let mut shown = <[Bytes; 7]>::default();
             let mut logged = None;
 
             loop {

@@ -39,8 +39,8 @@ const IDLE_PEER: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(super) struct NetworkView {
     pub(super) overview: Overview,
-    /// Its peers, streams, groups, pipelines and functions, each as a server-sent event.
-    pub(super) sections: [Bytes; 5],
+    /// Each part of the overview as a server-sent event.
+    pub(super) sections: [Bytes; 7],
     pub(super) log: EventLog,
 }
 
@@ -167,6 +167,8 @@ impl Worker {
 
         let sections = [
             event("peers", &overview.peers),
+            event("roles", &overview.roles),
+            event("flows", &overview.flows),
             event("streams", &overview.streams),
             event("groups", &overview.groups),
             event("pipelines", &overview.pipelines),
@@ -218,7 +220,9 @@ impl Worker {
             return;
         };
 
-        let is_idle = announced(entry) == 0 && catalog.peers_count() > REQUESTS_PER_UPDATE;
+        let has_roles = response.as_ref().is_ok_and(|report| !report.roles.is_empty());
+        let is_idle =
+            announced(entry) == 0 && !has_roles && catalog.peers_count() > REQUESTS_PER_UPDATE;
         let pause = match response {
             _ if is_idle => IDLE_PEER,
             Err(_) => AFTER_FAILURE,

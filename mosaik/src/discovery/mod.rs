@@ -32,6 +32,7 @@ mod purged;
 mod reach;
 mod refusal;
 mod request;
+pub(crate) mod roles;
 mod rtt;
 mod samples;
 mod search;
@@ -64,6 +65,7 @@ pub use label::Label;
 pub use node_ticket::{NodeTicket, NodeTicketError};
 pub use peer_info::PeerInfo;
 pub use refusal::{Refusal, Refusals};
+pub(crate) use roles::{MAX_ROLES, Roles};
 #[doc(hidden)]
 pub use samples::made_up_entries;
 pub(crate) use search::{ExpectedPeer, SEARCH_LIMIT};

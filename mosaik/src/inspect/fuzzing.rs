@@ -69,7 +69,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let report = NodeReport {
         pipelines: vec![PipelineReport {
             name: "admit".into(),
-            stages: vec![StageReport { id, name: "check".into(), handlers: 1 }],
+            stages: vec![StageReport { id, name: "check".into(), handlers: 1, responses: 2 }],
             group: Some((id, "chain".into())),
             window: 1,
             oldest_ms: 2,
@@ -78,10 +78,13 @@ pub(crate) fn decoders() -> Vec<Decoder> {
             is_draining: false,
             unusable: None,
             submitted: 3,
+            applied: 2,
             retries: 4,
             failed: 5,
             recent_failure: Some("panicked".into()),
         }],
+        roles: vec![super::RoleReport { name: "api".into(), wanted: 2, is_own: true }],
+        clients: [(id, super::ClientReport { calls: 1, items: 2 })].into(),
         dry_runs: Vec::new(),
         rotations: Vec::from_iter(
             crate::transport::Keyring::new(Some(crate::transport::RotatedKeys::new("new")))

@@ -40,18 +40,22 @@ pub use self::{
     },
     error::{InspectError, InspectRefusal},
     overview::{
-        FlowOverview, FunctionOverview, GroupOverview, GroupStatus, GroupVersion, HandlerErrors,
-        HoldOverview, MemberOverview, MemberRole, MemberStatus, Overview, PeerOverview, PeerRate,
-        PipelineOverview, StreamOverview, UpgradeOverview,
+        FlowKind, FlowOverview, FunctionOverview, GroupOverview, GroupStatus, GroupVersion,
+        HandlerErrors, HoldOverview, MemberOverview, MemberRole, MemberStatus, Overview,
+        PeerOverview, PeerRate, PipelineOverview, RoleFlow, RoleOverview, StreamOverview,
+        UpgradeOverview,
     },
     report::{NodeHealthReport, NodeReport},
     survey::Survey,
     types::{DeclaredTypes, TypeConflict},
 };
 pub use crate::{
+    discovery::roles::RoleReport,
     functions::report::{CallerReport, HandlerReport},
     groups::{
-        handles::report::{MemberHealthReport, MemberReport, ServiceDelay, ServicesReport},
+        handles::report::{
+            ClientReport, MemberHealthReport, MemberReport, ServiceDelay, ServicesReport,
+        },
         member::content::FieldReport,
         services::outbox::{CursorChange, CursorReport, OutboxReport},
     },

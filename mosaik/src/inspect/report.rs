@@ -8,10 +8,12 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    CallerReport, ConsumerReport, Declaration, HandlerReport, MemberHealthReport, MemberReport,
-    OutboxReport, ProducerReport, ServicesReport, SubscriptionReport, TypeReport,
+    CallerReport, ClientReport, ConsumerReport, Declaration, HandlerReport, MemberHealthReport,
+    MemberReport, OutboxReport, ProducerReport, RoleReport, ServicesReport, SubscriptionReport,
+    TypeReport,
 };
 use crate::{
+    discovery::MAX_ROLES,
     groups::{
         ResultsReport, StateReport, TimeReport, UpgradeStatus, handles::report::ServiceDelay,
     },
@@ -58,6 +60,12 @@ pub struct NodeReport {
     /// The pipelines of which it is a source, at most 256.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub pipelines: Vec<PipelineReport>,
+    /// All roles of its program, also those that it does not run.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub roles: Vec<RoleReport>,
+    /// The groups and collections of which it is a client.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub clients: BTreeMap<GroupId, ClientReport>,
 }
 
 /// The health of a node.
@@ -97,14 +105,25 @@ pub(super) struct ReportExtension {
     #[serde(deserialize_with = "schema::or_default")]
     dry_runs: Vec<AccessRecord>,
     #[serde(deserialize_with = "schema::or_default")]
-    pipelines: ReportedPipelines,
+    pipelines: BoundedList<PipelineReport, MAX_REPORTED>,
+    #[serde(deserialize_with = "schema::or_default")]
+    roles: BoundedList<RoleReport, MAX_ROLES>,
+    #[serde(deserialize_with = "schema::or_default")]
+    clients: BTreeMap<GroupId, ClientReport>,
 }
 
 /// A list with a limit, since its elements take far more memory than bytes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct ReportedPipelines(
-    #[serde(deserialize_with = "schema::at_most::<MAX_REPORTED, _, _>")] Vec<PipelineReport>,
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(bound(deserialize = "T: Deserialize<'de>"))]
+struct BoundedList<T, const MAX: usize>(
+    #[serde(deserialize_with = "schema::at_most::<MAX, _, _>")] Vec<T>,
 );
+
+impl<T, const MAX: usize> Default for BoundedList<T, MAX> {
+    fn default() -> Self {
+        Self(Vec::new())
+    }
+}
 
 impl ReportExtension {
     pub(super) fn of(report: &NodeReport) -> Self {
@@ -126,7 +145,9 @@ impl ReportExtension {
             client_outages: report.client_outages.clone(),
             rotations: report.rotations.clone(),
             dry_runs: report.dry_runs.clone(),
-            pipelines: ReportedPipelines(report.pipelines.clone()),
+            pipelines: BoundedList(report.pipelines.clone()),
+            roles: BoundedList(report.roles.clone()),
+            clients: report.clients.clone(),
             members: report.members.iter().filter_map(|member| member.health.clone()).collect(),
             handler_errors: report.handlers.iter().filter_map(|handler| handler.errors).collect(),
             upgrades: report.members.iter().filter_map(upgrade).collect(),
@@ -168,6 +189,8 @@ impl ReportExtension {
             rotations: self.rotations,
             dry_runs: self.dry_runs,
             pipelines: self.pipelines.0,
+            roles: self.roles.0,
+            clients: self.clients,
             ..report
         }
     }
@@ -233,6 +256,7 @@ impl NodeReport {
             + records * size_of::<AccessRecord>()
             + size_of_val(&self.dry_runs[..])
             + size_of_val(&self.pipelines[..])
+            + size_of_val(&self.roles[..])
             + stages * size_of::<StageReport>()
     }
 

@@ -194,6 +194,13 @@ impl NetworkBuilder {
         self
     }
 
+    /// Sets the program's [roles](crate::guide::roles). The node gets a tag for each that it runs, and
+    /// reports all to the tools.
+    pub fn with_roles(mut self, roles: super::Roles) -> Self {
+        self.config.roles = roles;
+        self
+    }
+
     /// Sets the configuration of peer discovery.
     pub fn with_discovery(mut self, discovery: discovery::ConfigBuilder) -> Self {
         self.config.discovery = discovery;

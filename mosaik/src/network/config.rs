@@ -11,7 +11,8 @@ use std::{
 use iroh::{RelayMode, SecretKey};
 
 use crate::{
-    discovery, functions, groups,
+    discovery::{self, Roles},
+    functions, groups,
     id::NetworkId,
     lifecycle::Shutdown,
     streams,
@@ -54,6 +55,8 @@ pub struct NetworkConfig {
     pub rotated_keys: BTreeMap<String, RotatedKeys>,
     /// The names of the groups that take no command until they are restored. Default: none.
     pub awaited_restores: Vec<String>,
+    /// The roles of the program, and those that the node runs. Default: none.
+    pub roles: Roles,
     /// The configuration of peer discovery.
     pub discovery: discovery::ConfigBuilder,
     /// The defaults for functions, which individual builders can override.
@@ -93,6 +96,7 @@ impl Default for NetworkConfig {
             rotated_secrets: None,
             rotated_keys: BTreeMap::new(),
             awaited_restores: Vec::new(),
+            roles: Roles::default(),
             discovery: discovery::ConfigBuilder::default(),
             functions: functions::ConfigBuilder::default(),
             streams: streams::ConfigBuilder::default(),

@@ -24,6 +24,7 @@ mod topology;
 use std::{fmt, sync::Arc};
 
 pub use iroh::RelayMode;
+use tokio_util::sync::DropGuard;
 
 #[doc(hidden)]
 pub use self::error::NetworkError;
@@ -43,6 +44,7 @@ use crate::{
     tickets::Zones,
 };
 pub use crate::{
+    discovery::roles::{RoleError, Roles},
     id::{NetworkId, PeerId},
     lifecycle::{DrainGuard, NotReady, Readiness, ReadinessGuard},
     transport::{
@@ -75,6 +77,8 @@ pub use crate::{
 /// # }
 /// ```
 pub struct Network {
+    /// Begins the shutdown when the last value that [shares](Network::share) the node is dropped.
+    _leave: Arc<DropGuard>,
     name: Arc<str>,
     local: LocalNode,
     discovery: Discovery,
@@ -140,6 +144,12 @@ impl Network {
     #[must_use]
     pub fn readiness(&self) -> &Readiness {
         self.groups.readiness()
+    }
+
+    /// The [roles](crate::guide::roles) of the program, and those that this node runs.
+    #[must_use]
+    pub fn roles(&self) -> &Roles {
+        self.groups.roles()
     }
 
     /// Peer discovery and the catalog of known peers.
@@ -278,6 +288,32 @@ impl Network {
         }
     }
 
+    /// Returns another value of the same node, for the function of a role.
+    #[cfg(feature = "main")]
+    pub(crate) fn share(&self) -> Self {
+        Self {
+            _leave: self._leave.clone(),
+            name: self.name.clone(),
+            local: self.local.clone(),
+            discovery: self.discovery.clone(),
+            streams: self.streams.clone(),
+            functions: self.functions.clone(),
+            groups: self.groups.clone(),
+            pipelines: self.pipelines.clone(),
+            inspector: self.inspector.clone(),
+            admission: self.admission.clone(),
+            zones: self.zones.clone(),
+            tasks: self.tasks.clone(),
+            leaving: self.leaving.clone(),
+            shutdown: self.shutdown.clone(),
+            sim: self.sim.clone(),
+            #[cfg(feature = "tee")]
+            tee: self.tee.clone(),
+            #[cfg(feature = "prometheus")]
+            prometheus_addr: self.prometheus_addr,
+        }
+    }
+
     #[cfg(feature = "main")]
     pub(crate) fn shutdown_state(&self) -> &Shutdown {
         &self.shutdown
@@ -320,12 +356,6 @@ impl Network {
     #[must_use]
     pub fn running_tasks(&self) -> usize {
         self.tasks.running()
-    }
-}
-
-impl Drop for Network {
-    fn drop(&mut self) {
-        self.leaving.cancel();
     }
 }
 

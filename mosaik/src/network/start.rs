@@ -106,6 +106,7 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
     let local = LocalNode::new(network_id, node.secret_key, transport);
     log_start(&local, &name, &ways, is_secret, is_private);
     Ok(Network {
+        _leave: Arc::new(node.leaving.cancel_on_drop()),
         #[cfg(feature = "tee")]
         tee: super::tee::Tee::new(discovery.clone(), node.tasks.clone()),
         name,
@@ -164,7 +165,7 @@ fn discovery_config(
     config: &NetworkConfig,
     is_simulated: bool,
 ) -> Result<discovery::Config, Error> {
-    let mut discovery = config.discovery.clone().build()?;
+    let mut discovery = config.discovery.clone().with_tags(config.roles.tags()).build()?;
     if is_simulated {
         isolate_from_machine(&mut discovery);
     }
@@ -403,6 +404,7 @@ impl NodeContext {
             config: settings.groups,
             named: NamedSettings::new(settings.group_keyrings, restores, &self.readiness),
             build: settings.build_id,
+            roles: self.config.roles.clone(),
             storage: self.config.storage,
             store,
             local: self.secret_key.public(),

@@ -1,6 +1,12 @@
 //! The last step of a pipeline: a command of a group, or a function.
 
-use std::{fmt::Debug, sync::Arc};
+use std::{
+    fmt::Debug,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
 
 use futures::FutureExt;
 
@@ -72,15 +78,20 @@ impl<Arg: Send + 'static, Ret: Send + 'static> End<Arg, Ret> {
         let (route, mode) = group.__route();
         let end = GroupEnd::new(&route, matches!(mode, CommandMode::Once(_)));
         let link = PipelineLink(route);
+        let applied = end.applied.clone();
 
         let step: Steps<Arg, Ret> = Arc::new(move |item: Arc<Item>, value| {
             item.set_in_doubt(true);
             let response = queue(&link, value);
             // The client session keeps the order from here on.
             item.release_key();
-            response
-                .map(move |response| response.map_err(|error| failure_of(&item, &error)))
-                .boxed()
+
+            let applied = applied.clone();
+            let outcome = response.map(move |response| {
+                applied.fetch_add(response.is_ok().into(), Relaxed);
+                response.map_err(|error| failure_of(&item, &error))
+            });
+            outcome.boxed()
         });
 
         Self(Box::new(|parts| {
@@ -131,6 +142,7 @@ impl<M: StateMachine> GroupLink for PipelineLink<M> {
 pub(super) struct GroupEnd {
     caller: Arc<GroupCaller>,
     has_once_key: bool,
+    applied: Arc<AtomicU64>,
     /// Returns the reason why the group does not serve. It also keeps the member or client running.
     outage: Box<dyn Fn() -> Option<String> + Send + Sync>,
 }
@@ -143,7 +155,7 @@ impl GroupEnd {
             GroupRoute::Member(group) => group.core().unready(),
             GroupRoute::Client(client) => client.connection().health.outage(),
         });
-        Self { caller, has_once_key, outage }
+        Self { caller, has_once_key, applied: Arc::default(), outage }
     }
 
     pub(super) fn unusable(&self) -> Option<&'static str> {
@@ -168,6 +180,11 @@ impl GroupEnd {
             None if is_online => format!("a response of {name}"),
             None => format!("its group: {name} has no leader that serves this node"),
         }
+    }
+
+    /// Returns the number of items that the group has applied.
+    pub(super) fn applied(&self) -> u64 {
+        self.applied.load(Relaxed)
     }
 
     pub(super) fn report(&self) -> (GroupId, String) {

@@ -44,6 +44,8 @@ pub struct PipelineReport {
     pub unusable: Option<String>,
     /// The number of items that it has taken.
     pub submitted: u64,
+    /// The number of items that its group has applied.
+    pub applied: u64,
     /// The number of calls that it has repeated after an error.
     pub retries: u64,
     /// The number of items that have ended with an [`ItemError`](super::ItemError).
@@ -71,6 +73,8 @@ pub struct StageReport {
     pub name: String,
     /// The number of handlers that the source may call, without those that it has found unreachable.
     pub handlers: u64,
+    /// The number of items that the function has passed or refused.
+    pub responses: u64,
 }
 
 /// The metrics of one source.

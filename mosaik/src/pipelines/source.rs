@@ -218,6 +218,7 @@ impl Source {
             is_draining: self.node.shutdown.has_started(),
             unusable: self.unusable().map(String::from),
             submitted: usage.submitted,
+            applied: self.group.as_ref().map_or(0, GroupEnd::applied),
             retries: self.meter.retries.load(Relaxed),
             failed: self.meter.failures.total(),
             recent_failure: recent_failure.map(|(_, kind)| kind.into()),

@@ -1,6 +1,13 @@
 //! Brings an item through one stage: waits for a handler, calls it, and retries.
 
-use std::{fmt::Debug, sync::Arc, time::Duration};
+use std::{
+    fmt::Debug,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use bytes::Bytes;
 use tokio::{
@@ -37,12 +44,19 @@ pub(super) struct StageRunner {
     handlers: Mutex<HandlerTable>,
     /// Changes whenever items begin to wait for a handler.
     backlog: watch::Sender<()>,
+    responses: AtomicU64,
 }
 
 impl StageRunner {
     pub(super) fn new(caller: StageCaller, position: usize, concurrency: usize) -> Arc<Self> {
         let handlers = Mutex::new(HandlerTable::new(concurrency));
-        Arc::new(Self { caller, position, handlers, backlog: watch::Sender::default() })
+        Arc::new(Self {
+            caller,
+            position,
+            handlers,
+            backlog: watch::Sender::default(),
+            responses: AtomicU64::new(0),
+        })
     }
 
     /// Returns the function's response to an item.
@@ -98,6 +112,7 @@ impl StageRunner {
             let Err(error) = response.and_then(&mut *read) else {
                 item.set_progress(ItemProgress { stage: self.position + 1, error: None });
                 item.count_result(bytes);
+                self.responses.fetch_add(1, Relaxed);
                 return Ok(());
             };
 
@@ -199,6 +214,7 @@ impl StageRunner {
             id: self.caller.id(),
             name: self.caller.name().into(),
             handlers: self.caller.count_handlers() as u64,
+            responses: self.responses.load(Relaxed),
         }
     }
 }

@@ -75,6 +75,9 @@ pub enum Subcommand {
     Topology {
         #[arg(long, value_enum, default_value = "text")]
         format: TopologyFormat,
+        /// Draw only the roles, and the flow of data between them
+        #[arg(long)]
+        roles: bool,
     },
     /// Measure the round-trip time and the clock offset of one node, or of all
     Ping {
@@ -152,7 +155,7 @@ pub enum Subcommand {
         #[command(flatten)]
         keys: KeyArgs,
     },
-    /// Exit with 0 if every group keeps its quorum when this node stops
+    /// Exit with 0 if every group keeps its quorum when this node stops, and its roles keep a node
     MayStop {
         /// The first digits of its id, or its label `name`
         peer: String,

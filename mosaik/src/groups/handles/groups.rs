@@ -1,15 +1,19 @@
 //! The entry point to a node's groups.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 use super::{
     builder::{self, GroupBuilder, JoinError},
     group::Group,
     named::NamedSettings,
     registry::{GroupsParts, MachineFactory, NewMemberParts, Registry},
-    report::{MemberReport, report},
+    report::{ClientReport, MemberReport, report},
 };
 use crate::{
+    discovery::Roles,
     groups::{
         health::status::FailureCause,
         member::state::MemberState,
@@ -87,6 +91,10 @@ impl Groups {
         &self.0.readiness
     }
 
+    pub(crate) fn roles(&self) -> &Roles {
+        &self.0.roles
+    }
+
     /// Runs the node's start-up to its end. `may_find_peers_late` is true if a node without peers after
     /// its first second need not be alone.
     pub(crate) async fn run_startup(&self, may_find_peers_late: bool) {
@@ -155,6 +163,21 @@ impl Groups {
         let mut members = self.0.members();
         members.sort_by_key(|member| member.config().id);
         members.iter().map(|member| report(member, declarations)).collect()
+    }
+
+    /// Returns the counts of this node's clients, by their groups.
+    pub(crate) fn client_reports(&self) -> BTreeMap<GroupId, ClientReport> {
+        let mut reports = BTreeMap::<GroupId, ClientReport>::new();
+        for client in self.0.clients() {
+            let connection = &client.connection;
+            let counts = connection.health.counts();
+            let (commands, _) = connection.core.queue().counts();
+
+            let report = reports.entry(connection.core.config().id).or_default();
+            report.calls += commands + counts.reads.load(Relaxed);
+            report.items += counts.items.load(Relaxed);
+        }
+        reports
     }
 
     pub(crate) fn client_outages(&self) -> BTreeMap<GroupId, String> {

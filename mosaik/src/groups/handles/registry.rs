@@ -18,7 +18,7 @@ use super::{
     namesakes,
 };
 use crate::{
-    discovery::{Discovery, PeerEntry},
+    discovery::{Discovery, PeerEntry, Roles},
     functions::Functions,
     groups::{
         GroupCaller, LeadershipPreference, Storage,
@@ -81,6 +81,7 @@ pub(crate) struct GroupsParts {
     pub(crate) named: NamedSettings,
     /// The id of the program's build.
     pub(crate) build: Arc<str>,
+    pub(crate) roles: Roles,
     /// The storage of groups that name none.
     pub(crate) storage: Storage,
     /// `None` without a data directory.
@@ -140,6 +141,7 @@ pub(crate) struct Registry {
     config: Config,
     pub(super) named: NamedSettings,
     build: Arc<str>,
+    pub(super) roles: Roles,
     /// Set if a test compares each command.
     pub(crate) recorder: OnceLock<CallRecorder>,
     /// The state machines that have been warned of the default quorum.
@@ -180,6 +182,7 @@ impl Registry {
             random: parts.random,
             config: parts.config,
             build: parts.build,
+            roles: parts.roles,
             named: parts.named,
             recorder: OnceLock::new(),
             default_quorums: Mutex::default(),
@@ -249,8 +252,11 @@ impl Registry {
         let has_opened_nothing = opened.is_empty() && self.clients.lock().is_empty();
         // A peer with a group in common probably runs the same program.
         let is_alike = |groups: &&BTreeSet<_>| has_opened_nothing || !groups.is_disjoint(&opened);
-        let mut groups = peers().map(PeerEntry::groups).filter(is_alike);
-        groups
+        let own = self.discovery.me();
+        peers()
+            .filter(|peer| self.roles.are_equal(peer.tags(), own.tags()))
+            .map(PeerEntry::groups)
+            .filter(is_alike)
             .any(|groups| !groups.is_subset(&opened))
             .then_some("its peers are in groups that the program has not opened yet")
     }

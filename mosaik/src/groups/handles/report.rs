@@ -80,6 +80,16 @@ pub struct MemberReport {
     pub state: Option<StateReport>,
 }
 
+/// The counts of one node's clients of a group or collection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ClientReport {
+    /// The number of their commands and reads.
+    pub calls: u64,
+    /// The number of items that they have received from outboxes and topics.
+    pub items: u64,
+}
+
 /// The state of the [services](crate::guide::services) of a group, at one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]

@@ -1,6 +1,8 @@
 //! The whole network at one moment, from the catalog and the reports of its nodes.
 
+mod flows;
 mod groups;
+mod roles;
 mod traffic;
 mod upgrades;
 
@@ -9,11 +11,13 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 pub use self::{
+    flows::{FlowKind, RoleFlow},
     groups::{GroupOverview, GroupStatus, MemberOverview, MemberRole, MemberStatus},
+    roles::RoleOverview,
     traffic::{FlowOverview, FunctionOverview, HandlerErrors, PeerRate, StreamOverview},
     upgrades::{GroupVersion, HoldOverview, UpgradeOverview},
 };
-use super::{InspectError, Inspector, Survey};
+use super::{InspectError, Inspector, RoleReport, Survey};
 use crate::{
     discovery::{Catalog, PeerEntry},
     id::{PeerId, Tag, UniqueId},
@@ -36,6 +40,10 @@ pub struct Overview {
     pub functions: Vec<FunctionOverview>,
     /// The pipelines, once for each source.
     pub pipelines: Vec<PipelineOverview>,
+    /// The roles that any node declares, in the order of their declaration.
+    pub roles: Vec<RoleOverview>,
+    /// The data that goes from role to role, in at most 1,024 flows.
+    pub flows: Vec<RoleFlow>,
 }
 
 /// A pipeline at one source.
@@ -63,6 +71,8 @@ pub struct PeerOverview {
     pub labels: BTreeMap<String, String>,
     /// Its tags, other than those of its labels.
     pub tags: Vec<Tag>,
+    /// The roles that it runs.
+    pub roles: Vec<String>,
     /// Its start by its own clock, in milliseconds since 1970.
     pub started_ms: i64,
     /// The round-trip time to it, in milliseconds.
@@ -82,21 +92,32 @@ impl Inspector {
     #[must_use]
     pub fn overview(&self, survey: &Survey) -> Overview {
         let catalog = self.0.parts.discovery.catalog();
-        let peers =
-            catalog.iter().map(|entry| self.peer_overview(entry, catalog.local_id(), survey));
+        let declared = roles::declared(survey);
+        let peers = catalog
+            .iter()
+            .map(|entry| self.peer_overview(entry, catalog.local_id(), &declared, survey));
         let mut peers: Vec<_> = peers.collect();
         peers.sort_by_key(|peer| peer.id);
 
-        Overview {
+        let overview = Overview {
+            roles: roles::roles(declared, &peers),
             peers,
             streams: traffic::streams(&catalog, survey),
             groups: groups::groups(&catalog, survey),
             functions: traffic::functions(&catalog, survey),
             pipelines: pipelines(&catalog, survey),
-        }
+            flows: Vec::new(),
+        };
+        Overview { flows: flows::flows(&overview, survey), ..overview }
     }
 
-    fn peer_overview(&self, entry: &PeerEntry, local: PeerId, survey: &Survey) -> PeerOverview {
+    fn peer_overview(
+        &self,
+        entry: &PeerEntry,
+        local: PeerId,
+        roles: &[RoleReport],
+        survey: &Survey,
+    ) -> PeerOverview {
         let id = *entry.id();
         let address = entry.address();
         let relays = address.relay_urls().map(ToString::to_string);
@@ -113,6 +134,7 @@ impl Inspector {
             addresses: address.ip_addrs().map(ToString::to_string).chain(relays).collect(),
             labels: entry.labels().clone(),
             tags: entry.tags().iter().filter(|tag| !of_labels.contains(tag)).copied().collect(),
+            roles: roles::of_peer(roles, entry, survey),
             started_ms: entry.started_at().timestamp_millis(),
             rtt_ms: rtt.map(|rtt| tenths(rtt.as_secs_f64() * 1000.0)),
             has_reported: response.is_some_and(|response| response.is_ok()),

@@ -84,7 +84,7 @@ pub struct HandlerErrors {
 }
 
 /// Returns the growth of a counter in a second; `None` if it has begun anew.
-fn rate(now: u64, before: Option<(u64, f64)>) -> Option<f64> {
+pub(super) fn rate(now: u64, before: Option<(u64, f64)>) -> Option<f64> {
     let (before, seconds) = before?;
     Some(tenths(now.checked_sub(before)? as f64 / seconds))
 }

@@ -260,6 +260,8 @@ impl InspectServer {
             health: Some(NodeHealthReport { unready: groups.readiness().reasons(), connected }),
             departed: Default::default(),
             pipelines: self.parts.pipelines.reports(),
+            roles: groups.roles().declared().to_vec(),
+            clients: groups.client_reports(),
             client_outages: groups.client_outages(),
             dry_runs: self.parts.discovery.ticket_refusals().dry_runs.records(),
             rotations: transport

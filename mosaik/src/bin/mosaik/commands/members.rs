@@ -131,7 +131,28 @@ pub async fn may_stop(observer: &Observer, peer: &str, out: &Output) -> anyhow::
         may_stop &= keeps_quorum;
     }
 
-    out.either(&json!({ "peer": peer, "may_stop": may_stop, "groups": values }), || {
+    let mut roles = Vec::new();
+    for role in overview.roles.iter().filter(|role| role.nodes.contains(&peer)) {
+        let others = role.ready.iter().filter(|other| **other != peer).count();
+        // A role that wants one node could never be rolled out otherwise.
+        let is_needed = others == 0 && role.wanted > 1 && role.ready.contains(&peer);
+        let (verdict, text) = match is_needed {
+            true => {
+                (Tone::Bad.of("no"), "the node is its last ready one; start another first".into())
+            }
+            false => (
+                Tone::Good.of("yes"),
+                format!("{others} other nodes are ready, and it wants {}", role.wanted),
+            ),
+        };
+
+        rows.push(vec![Tone::Bold.of(format_args!("role {}", role.name)), verdict, (&text).into()]);
+        roles.push(json!({ "name": role.name, "may_stop": !is_needed, "text": text }));
+        may_stop &= !is_needed;
+    }
+
+    let value = json!({ "peer": peer, "may_stop": may_stop, "groups": values, "roles": roles });
+    out.either(&value, || {
         out.table(&[], rows)?;
         let verdict = if may_stop { "may stop" } else { "must not stop now" };
         out.line(format_args!("{} {verdict}", observer.title(&peer)))

@@ -47,7 +47,7 @@ pub async fn run(
         Subcommand::MayStop { peer } => return members::may_stop(observer, &peer, out).await,
         Subcommand::Peers => peers::list_all(observer, out).await,
         Subcommand::Describe { name } => describe::run(observer, &name, out).await,
-        Subcommand::Topology { format } => topology::run(observer, format, out).await,
+        Subcommand::Topology { format, roles } => topology::run(observer, format, roles, out).await,
         Subcommand::Ping { peer, count } => peers::ping(observer, peer, count, out).await,
         Subcommand::Streams => streams::run(observer, out).await,
         Subcommand::Tap { stream, from, count, subscribe, outbox } => {

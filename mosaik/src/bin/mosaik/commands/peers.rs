@@ -6,7 +6,7 @@ use anyhow::ensure;
 use mosaik::{
     PeerId,
     futures::{StreamExt, stream},
-    inspect::{InspectError, Pong},
+    inspect::{InspectError, Overview, Pong},
     primitives::ShortFmtExt,
 };
 use serde_json::json;
@@ -22,14 +22,15 @@ const CONCURRENT_PINGS: usize = 32;
 
 pub async fn list_all(observer: &Observer, out: &Output) -> anyhow::Result<()> {
     let survey = observer.survey().await;
-    let peers = observer.overview(&survey).peers;
+    let Overview { peers, roles, .. } = observer.overview(&survey);
+    let has_roles = !roles.is_empty();
 
     let rows = peers.iter().map(|peer| {
         let report = survey.response(&peer.id).and_then(Result::ok);
         let count =
             |count: fn(&_) -> usize| report.map_or("-".into(), |report| count(report).to_string());
         let labels = peer.labels.iter().map(|(name, value)| format!("{name}={value}"));
-        vec![
+        let mut cells = vec![
             Tone::Bold.of(peer.id.short()),
             report.map_or("-".into(), |report| time(report.uptime)).into(),
             peer.rtt_ms.map_or("-".into(), |rtt| format!("{rtt:.1} ms")).into(),
@@ -43,11 +44,19 @@ pub async fn list_all(observer: &Observer, out: &Output) -> anyhow::Result<()> {
                 [] => Tone::Bad.of(peer.problem.as_deref().unwrap_or_default()),
                 reasons => Tone::Warning.of(format_args!("not ready: {}", reasons.join("; "))),
             },
-        ]
+        ];
+
+        if has_roles {
+            cells.insert(1, list(&peer.roles).into());
+        }
+        cells
     });
 
-    let heading =
-        ["peer", "up", "rtt", "produces", "consumes", "serves", "groups", "labels", "address"];
+    let mut heading =
+        vec!["peer", "up", "rtt", "produces", "consumes", "serves", "groups", "labels", "address"];
+    if has_roles {
+        heading.insert(1, "roles");
+    }
     Ok(out.either(&peers, || out.table(&heading, rows.collect()))?)
 }
 

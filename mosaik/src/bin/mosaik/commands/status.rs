@@ -5,6 +5,7 @@ use std::{io, process::ExitCode};
 use anyhow::ensure;
 use mosaik::inspect::{
     GroupOverview, GroupStatus, MemberOverview, MemberRole, MemberStatus, PipelineOverview,
+    RoleOverview,
 };
 use serde_json::json;
 
@@ -16,7 +17,8 @@ use crate::{
     select,
 };
 
-/// The exit code if all groups serve, but one lacks a member, a node is not ready, or a pipeline waits or fails.
+/// The exit code if all groups serve, but one lacks a member, a node is not ready, a role lacks nodes, or
+/// a pipeline waits or fails.
 const DEGRADED: u8 = 3;
 /// The most groups or pipelines, and the most findings on the screen.
 const MAX_ROWS: usize = 10;
@@ -38,7 +40,7 @@ pub async fn run(observer: &Observer, out: &Output) -> anyhow::Result<ExitCode> 
         ("broken", Tone::Bad, ExitCode::FAILURE)
     } else if unready > 0
         || overview.groups.iter().any(lacks_member)
-        || findings.iter().any(Finding::is_of_pipeline)
+        || findings.iter().any(Finding::degrades)
     {
         ("degraded", Tone::Warning, DEGRADED.into())
     } else {
@@ -51,7 +53,7 @@ pub async fn run(observer: &Observer, out: &Output) -> anyhow::Result<ExitCode> 
     });
     let online = all.iter().filter(|group| group.status == GroupStatus::Online).count();
 
-    let value = json!({ "status": verdict, "peers": overview.peers, "groups": all, "pipelines": overview.pipelines, "findings": findings });
+    let value = json!({ "status": verdict, "peers": overview.peers, "roles": overview.roles, "groups": all, "pipelines": overview.pipelines, "findings": findings });
     out.either(&value, || {
         let nodes = overview.peers.len();
         let count = all.len();
@@ -65,6 +67,10 @@ pub async fn run(observer: &Observer, out: &Output) -> anyhow::Result<ExitCode> 
             tone.of(verdict),
             counts.into(),
         ])?;
+
+        if !overview.roles.is_empty() {
+            out.table(&["role", "ready", "wanted"], overview.roles.iter().map(role_row).collect())?;
+        }
 
         if count > 0 {
             let rows = all.iter().take(MAX_ROWS).map(|group| row(observer, group));
@@ -98,6 +104,11 @@ fn row(observer: &Observer, group: &GroupOverview) -> Vec<Styled> {
         format!("{} of {}", group.members.iter().filter(is_up).count(), group.votes).into(),
         groups::tolerance(group),
     ]
+}
+
+fn role_row(role: &RoleOverview) -> Vec<Styled> {
+    let tone = if role.lacks_nodes() { Tone::Warning } else { Tone::Plain };
+    vec![Tone::Bold.of(&role.name), tone.of(role.ready.len()), Tone::Plain.of(role.wanted)]
 }
 
 fn pipeline_row(observer: &Observer, pipeline: &PipelineOverview) -> Vec<Styled> {

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeSet, io};
 
+use anyhow::ensure;
 use mosaik::{
     PeerId, UniqueId,
     inspect::{MemberRole, Overview, PipelineOverview},
@@ -10,12 +11,13 @@ use mosaik::{
 use crate::{
     args::TopologyFormat,
     observer::Observer,
-    output::{Output, Tone, printable, rate},
+    output::{Output, Tone, list, printable, rate},
     select,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum VertexKind {
+    Role,
     Node,
     /// A stream that lacks one end.
     Stream,
@@ -24,9 +26,18 @@ enum VertexKind {
     Pipeline,
 }
 
+impl VertexKind {
+    /// Returns true if data flows along the edges to such a vertex.
+    fn is_receiver(self) -> bool {
+        matches!(self, Self::Role | Self::Node)
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Vertex {
     kind: VertexKind,
+    /// Orders roles by their declaration.
+    position: usize,
     title: String,
     /// The name in a diagram's source.
     key: String,
@@ -39,12 +50,23 @@ struct Edge {
     label: String,
 }
 
-pub async fn run(observer: &Observer, format: TopologyFormat, out: &Output) -> anyhow::Result<()> {
+pub async fn run(
+    observer: &Observer,
+    format: TopologyFormat,
+    only_roles: bool,
+    out: &Output,
+) -> anyhow::Result<()> {
     let overview = observer.overview_with_notes(&observer.survey_rates().await, out);
-    let edges = edges(observer, &overview);
-    let nodes = overview.peers.iter().map(|peer| node(observer, &peer.id));
-    let ends = edges.iter().flat_map(|edge| [edge.from.clone(), edge.to.clone()]);
-    let vertices: BTreeSet<Vertex> = nodes.chain(ends).collect();
+    ensure!(!only_roles || !overview.roles.is_empty(), "no node declares roles; leave out --roles");
+
+    let mut edges = role_edges(&overview);
+    let shown = overview.roles.iter().filter(|role| role.wanted > 0 || !role.nodes.is_empty());
+    let mut vertices = BTreeSet::from_iter(shown.map(|shown| role(&overview, &shown.name)));
+    if !only_roles {
+        edges.extend(node_edges(observer, &overview));
+        vertices.extend(overview.peers.iter().map(|peer| node(observer, &overview, &peer.id)));
+    }
+    vertices.extend(edges.iter().flat_map(|edge| [edge.from.clone(), edge.to.clone()]));
 
     Ok(out.either(&overview, || match format {
         TopologyFormat::Text => text(&vertices, &edges, out),
@@ -53,22 +75,48 @@ pub async fn run(observer: &Observer, format: TopologyFormat, out: &Output) -> a
     })?)
 }
 
-fn node(observer: &Observer, peer: &PeerId) -> Vertex {
-    Vertex {
-        kind: VertexKind::Node,
-        title: observer.title(peer),
-        key: format!("n{:.16}", peer.to_string()),
+fn node(observer: &Observer, overview: &Overview, peer: &PeerId) -> Vertex {
+    let mut title = observer.title(peer);
+    if let Ok(at) = overview.peers.binary_search_by_key(peer, |known| known.id)
+        && !overview.peers[at].roles.is_empty()
+    {
+        title += &format!(": {}", list(&overview.peers[at].roles));
     }
+    Vertex { kind: VertexKind::Node, position: 0, title, key: format!("n{:.16}", peer.to_string()) }
+}
+
+/// Returns the vertex of a role, or of another end of a flow.
+fn role(overview: &Overview, name: &str) -> Vertex {
+    let position = overview.roles.iter().position(|role| role.name == name);
+    let title = match position.map(|position| &overview.roles[position]) {
+        Some(role) => format!("role {name} ({} ready, wants {})", role.ready.len(), role.wanted),
+        None => name.to_owned(),
+    };
+    Vertex {
+        kind: VertexKind::Role,
+        position: position.unwrap_or(usize::MAX),
+        title,
+        key: format!("r{:.16}", UniqueId::hash(name.as_bytes()).to_string()),
+    }
+}
+
+fn role_edges(overview: &Overview) -> Vec<Edge> {
+    let edges = overview.flows.iter().map(|flow| Edge {
+        from: role(overview, &flow.from),
+        to: role(overview, &flow.to),
+        label: format!("{} {} {}", flow.kind, flow.name, rate(flow.rate, "/s")),
+    });
+    edges.collect()
 }
 
 /// Returns the vertex of a stream, a group, a function or a pipeline.
 fn hub(kind: VertexKind, word: &str, id: &UniqueId, name: &Option<String>) -> Vertex {
     let title = format!("{word} {}", select::name(id, name));
-    Vertex { kind, title, key: format!("h{}{:.16}", kind as u8, id.to_string()) }
+    Vertex { kind, position: 0, title, key: format!("h{}{:.16}", kind as u8, id.to_string()) }
 }
 
-fn edges(observer: &Observer, overview: &Overview) -> Vec<Edge> {
-    let node = |peer: &PeerId| node(observer, peer);
+fn node_edges(observer: &Observer, overview: &Overview) -> Vec<Edge> {
+    let node = |peer: &PeerId| node(observer, overview, peer);
     let mut edges = Vec::new();
     let mut add = |from, to, label: String| edges.push(Edge { from, to, label });
 
@@ -133,7 +181,7 @@ fn pipeline_edges(observer: &Observer, overview: &Overview) -> BTreeSet<Edge> {
             }
             _ => report.path(),
         };
-        edges.insert(Edge { from: node(observer, source), to: pipeline.clone(), label });
+        edges.insert(Edge { from: node(observer, overview, source), to: pipeline.clone(), label });
 
         let stages = report.stages.iter().map(|stage| {
             hub(VertexKind::Function, "function", &stage.id, &Some(stage.name.clone()))
@@ -157,10 +205,10 @@ fn text(vertices: &BTreeSet<Vertex>, edges: &[Edge], out: &Output) -> io::Result
         by_node.entry(&edge.from.key).or_default().push(edge);
     }
 
-    for vertex in vertices.iter().filter(|vertex| vertex.kind == VertexKind::Node) {
+    for vertex in vertices.iter().filter(|vertex| vertex.kind.is_receiver()) {
         out.line(Tone::Bold.of(&vertex.title))?;
         let rows = by_node.get(vertex.key.as_str()).into_iter().flatten().map(|edge| {
-            let arrow = if edge.to.kind == VertexKind::Node { "  ->" } else { "  --" };
+            let arrow = if edge.to.kind.is_receiver() { "  ->" } else { "  --" };
             vec![Tone::Dim.of(arrow), (&edge.to.title).into(), (&edge.label).into()]
         });
         out.table(&[], rows.collect())?;
@@ -173,8 +221,9 @@ fn dot(vertices: &BTreeSet<Vertex>, edges: &[Edge], out: &Output) -> io::Result<
     out.line("digraph mosaik {")?;
     out.line("  rankdir=LR;")?;
 
-    for Vertex { kind, title, key } in vertices {
+    for Vertex { kind, title, key, .. } in vertices {
         let shape = match kind {
+            VertexKind::Role => "box3d",
             VertexKind::Node => "box",
             VertexKind::Stream => "cds",
             VertexKind::Group => "cylinder",
@@ -185,7 +234,7 @@ fn dot(vertices: &BTreeSet<Vertex>, edges: &[Edge], out: &Output) -> io::Result<
     }
 
     for Edge { from, to, label } in edges {
-        let style = if to.kind == VertexKind::Node { "" } else { ", style=dashed, dir=none" };
+        let style = if to.kind.is_receiver() { "" } else { ", style=dashed, dir=none" };
         out.line(format_args!(
             "  {} -> {} [label=\"{}\"{style}];",
             from.key,
@@ -206,8 +255,9 @@ fn mermaid(vertices: &BTreeSet<Vertex>, edges: &[Edge], out: &Output) -> io::Res
 
     out.line("flowchart LR")?;
 
-    for Vertex { kind, title, key } in vertices {
+    for Vertex { kind, title, key, .. } in vertices {
         let (open, close) = match kind {
+            VertexKind::Role => ("[[", "]]"),
             VertexKind::Node => ("[", "]"),
             VertexKind::Stream => (">", "]"),
             VertexKind::Group => ("[(", ")]"),
@@ -218,7 +268,7 @@ fn mermaid(vertices: &BTreeSet<Vertex>, edges: &[Edge], out: &Output) -> io::Res
     }
 
     edges.iter().try_for_each(|Edge { from, to, label }| {
-        let line = if to.kind == VertexKind::Node { "-->" } else { "-.-" };
+        let line = if to.kind.is_receiver() { "-->" } else { "-.-" };
         out.line(format_args!("  {} {line}|\"{}\"| {}", from.key, quoted(label), to.key))
     })
 }

@@ -5,6 +5,7 @@ mod machine;
 mod peers;
 mod pipelines;
 mod results;
+mod roles;
 mod services;
 mod settings;
 mod size;
@@ -49,8 +50,9 @@ pub struct Finding {
 }
 
 impl Finding {
-    pub fn is_of_pipeline(&self) -> bool {
-        self.check == pipelines::CHECK
+    /// Returns true if work waits or fails, or a role lacks nodes.
+    pub fn degrades(&self) -> bool {
+        [pipelines::CHECK, roles::CHECK].contains(&self.check)
     }
 
     fn ok(check: &'static str, text: impl Display) -> Self {

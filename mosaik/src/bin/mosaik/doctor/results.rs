@@ -2,7 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use mosaik::{PeerId, groups::ResultsReport, inspect::GroupOverview};
+use mosaik::{
+    PeerId,
+    groups::ResultsReport,
+    inspect::{GroupOverview, MemberRole},
+};
 
 use super::{Finding, Severity};
 use crate::{observer::Observer, select};
@@ -44,6 +48,35 @@ pub fn check(observer: &Observer, group: &GroupOverview) -> Vec<Finding> {
             ),
             None => Finding::warning(CHECK, text, "wait until it has loaded the leader's state"),
         });
+    }
+
+    findings.extend(readers_of_other_builds(observer, group, &name));
+    findings
+}
+
+/// Names the readers that compute their state with another build, and have not differed so far.
+fn readers_of_other_builds(observer: &Observer, group: &GroupOverview, name: &str) -> Vec<Finding> {
+    let is_reader = |peer: &PeerId| {
+        group
+            .members
+            .iter()
+            .any(|member| member.peer == *peer && member.role == MemberRole::Observer)
+    };
+    let builds = members_by(group, |report| {
+        (report.is_other_build && report.differs_at.is_none()).then_some(&report.build)
+    });
+
+    let mut findings = Vec::new();
+    for (build, mut readers) in builds {
+        readers.retain(is_reader);
+        if !readers.is_empty() {
+            let text = format!(
+                "{name} is read on {} with another build ({build})",
+                observer.titles(&readers)
+            );
+            let advice = "expected during a rollout; otherwise run the members' binary there, or share their --build-id";
+            findings.push(Finding::warning(CHECK, text, advice));
+        }
     }
     findings
 }

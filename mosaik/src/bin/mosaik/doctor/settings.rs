@@ -44,7 +44,8 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         .chain(checks.upgrades())
         .chain(checks.levels())
         .chain(tolerated.map(|text| Finding::ok("quorum", text)));
-    all.chain(super::pipelines::check(observer, &checks.overview.pipelines))
+    all.chain(super::roles::check(&checks.overview.roles))
+        .chain(super::pipelines::check(observer, &checks.overview.pipelines))
         .chain(super::time::check(observer, survey))
         .chain(super::size::check(&checks.overview.groups))
         .chain(super::services::check(&checks.overview.groups))
@@ -52,7 +53,7 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         .collect()
 }
 
-/// Returns the findings about groups, pipelines and readiness alone.
+/// Returns the findings about groups, roles, pipelines and readiness alone.
 pub fn health(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     // A member that has started with a very wrong clock is unknown to its leader.
     let skew = observer
@@ -66,6 +67,7 @@ pub fn health(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     checks
         .groups()
         .into_iter()
+        .chain(super::roles::check(&checks.overview.roles))
         .chain(super::pipelines::check(observer, &checks.overview.pipelines))
         .chain(skew)
         .chain(checks.upgrades())

@@ -357,6 +357,7 @@ impl ClientConnection {
     where
         Fut: Future<Output = Result<T, ClientError>>,
     {
+        self.health.counts().reads.fetch_add(1, Relaxed);
         let source = Mutex::new(None);
         let first = self.read(limit, |member, limit| {
             *source.lock() = Some(member.peer);

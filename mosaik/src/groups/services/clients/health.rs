@@ -3,7 +3,7 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -28,7 +28,16 @@ pub(crate) struct ClientHealth {
     /// `None` if the declaration has opted out of the node's readiness.
     readiness: Option<ReadinessGuard>,
     meter: Arc<ClientMeter>,
+    counts: Arc<ClientCounts>,
     state: Mutex<ClientHealthState>,
+}
+
+/// A client's traffic other than its commands, which its queue counts.
+#[derive(Debug, Default)]
+pub(crate) struct ClientCounts {
+    pub(crate) reads: AtomicU64,
+    /// The items of outboxes and topics.
+    pub(crate) items: AtomicU64,
 }
 
 /// Each reason is a sentence with the group's name.
@@ -59,13 +68,18 @@ impl ClientHealth {
         });
 
         let waiting = format!("{} has not accepted this client yet", config.title.name);
-        let health = Self { core, readiness, meter, state: Mutex::default() };
+        let health =
+            Self { core, readiness, meter, counts: Arc::default(), state: Mutex::default() };
         health.update(|state| state.waiting = Some(waiting));
         health
     }
 
     pub(crate) fn meter(&self) -> Arc<dyn Metered> {
         self.meter.clone()
+    }
+
+    pub(crate) fn counts(&self) -> &Arc<ClientCounts> {
+        &self.counts
     }
 
     pub(crate) fn misfit(&self) -> Option<String> {

@@ -37,7 +37,7 @@ mod server;
 pub(crate) use self::{
     connection::{ClientConnection, ClientError, ReadError, exchange, malformed},
     gather::{ReadOptions, WeakReads},
-    health::ClientHealth,
+    health::{ClientCounts, ClientHealth},
     poll::{Poller, poll_limit, wait_for_news, wait_until_current},
     read::{read_collection, read_query},
     relay::{RelayError, call_leader, relay_responses},

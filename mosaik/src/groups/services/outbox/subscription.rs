@@ -5,7 +5,7 @@ use std::{
     collections::VecDeque,
     ops::Deref,
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, atomic::Ordering},
     task::{Context, Poll},
     time::Duration,
 };
@@ -39,7 +39,7 @@ use crate::{
             ClaimStatus, MAX_NAME_BYTES, Offset,
             command::{OutboxAddress, OutboxOperation, OutboxResponse},
         },
-        services::clients::{ClientHandle, Poller, ReadError},
+        services::clients::{ClientCounts, ClientHandle, Poller, ReadError},
     },
     lifecycle::WorkGuard,
     schema::sealed,
@@ -117,6 +117,8 @@ pub struct OutboxHandle<T> {
     encoded_reads: Option<Arc<Poller<OutboxRead, EncodedBatch>>>,
     leases: Arc<Poller<LeaseRequest, bool>>,
     skipped: Arc<Poller<String, SkippedList>>,
+    /// `None` on a member.
+    counts: Option<Arc<ClientCounts>>,
 }
 
 impl<T: StateMachineMessage> OutboxHandle<T> {
@@ -144,6 +146,7 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
             encoded_reads: None,
             skipped,
             leases,
+            counts: None,
         }
     }
 
@@ -156,6 +159,7 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
 
         Self {
             address,
+            counts: Some(client.connection.health.counts().clone()),
             skipped: Arc::new(Poller::remote_or_default(
                 client.clone(),
                 &skipped::function_name(name),
@@ -213,7 +217,7 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
 
     async fn read(&self, request: OutboxRead) -> Result<OutboxBatch<T>, OutboxError> {
         let read = self.reads.poll(request).await.ok_or(OutboxError::GroupTerminated)?;
-        read.map_err(|error| match error {
+        read.inspect(|batch| self.count(batch)).map_err(|error| match error {
             ReadError::Encoding(error) => OutboxError::Unreadable(error.to_string()),
             ReadError::Unanswerable(why) => OutboxError::Unreadable(why),
         })
@@ -235,7 +239,14 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
                 return None;
             }
         };
-        sealed::within(self.reads.core.config().zone, || batch.decode())
+        let batch = sealed::within(self.reads.core.config().zone, || batch.decode());
+        batch.inspect(|batch| self.count(batch))
+    }
+
+    fn count<Item>(&self, batch: &OutboxBatch<Item>) {
+        if let Some(counts) = &self.counts {
+            counts.items.fetch_add(batch.items.len() as u64, Ordering::Relaxed);
+        }
     }
 
     /// Reads a batch whole, or else item by item. `reads_each` remembers which to try first.
