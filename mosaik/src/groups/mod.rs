@@ -39,8 +39,9 @@ pub use self::{
         error::{CommandError, QueryError},
         group::{FencingToken, Group},
         groups::Groups,
-        link::{ClientOf, Connect, GroupLink, WithKey},
+        link::{ClientOf, Connect, GroupLink, QueryLink, WithKey},
         pending::Pending,
+        reader::{GroupReader, GroupReaderOf, Observe, ReaderError},
     },
     health::{
         event::{GroupEvent, LeaveReason, MembershipReason},

@@ -12,7 +12,9 @@ use super::Problem;
 use crate::{
     collections::{self, LockError, TxError},
     functions::CallError,
-    groups::{CommandError, OnceError, OutboxError, QueryError, RequestRefusal, StateMachine},
+    groups::{
+        CommandError, OnceError, OutboxError, QueryError, ReaderError, RequestRefusal, StateMachine,
+    },
     pipelines::{ItemError, ItemFailure, SubmitError},
     transport::CloseReason,
 };
@@ -65,6 +67,13 @@ fn of_query<M: StateMachine>(error: &QueryError<M>) -> Class {
     match error {
         QueryError::Offline(_) | QueryError::GroupTerminated => UNAVAILABLE,
         QueryError::Encoding(..) | QueryError::Unanswerable(..) => DEFECT,
+    }
+}
+
+fn of_reader(error: &ReaderError) -> Class {
+    match error {
+        // Another replica may answer.
+        ReaderError::Differs | ReaderError::Failed(_) => UNAVAILABLE,
     }
 }
 
@@ -200,6 +209,7 @@ macro_rules! responses {
 responses! {
     [M: StateMachine] CommandError<M> => of_command,
     [M: StateMachine] QueryError<M> => of_query,
+    [] ReaderError => of_reader,
     [T] collections::Error<T> => of_write,
     [] TxError => of_transaction,
     [] LockError => of_lock,

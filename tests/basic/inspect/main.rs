@@ -5,6 +5,7 @@
 mod access;
 mod collections;
 mod console;
+mod flows;
 mod health;
 mod operations;
 mod reports;

@@ -3,6 +3,7 @@
 mod doctor;
 mod operating;
 mod results;
+mod roles;
 mod running;
 mod services;
 mod storage;

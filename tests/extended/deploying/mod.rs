@@ -16,6 +16,7 @@ mod misfits;
 mod program;
 mod readiness;
 mod restarts;
+mod roles;
 
 type Stock = Map<u64, u64>;
 

@@ -4,6 +4,7 @@ mod builds;
 mod cures;
 mod deferred;
 mod elastic;
+mod readers;
 mod restarts;
 
 use std::{

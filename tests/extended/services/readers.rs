@@ -253,3 +253,27 @@ async fn tailing_reader_follows_a_restore(nodes: [Network; 17]) {
     within(reader.when().reaches(writer.insert(2, 2).await.unwrap())).await;
     assert_eq!(reader.get(&1), Some(1));
 }
+
+#[mosaik::network_test(sim, seed = 1)]
+#[ignore = "long"]
+async fn staleness_of_either_kind_of_reader_grows_while_it_is_cut_off(nodes: [Network; 17]) {
+    let writer = Map::<u8, u8>::new(&nodes[0], "scores");
+    let observers = observers(&nodes, 1, |node| Map::<u8, u8>::reader(node, "scores")).await;
+    let tailing = Map::<u8, u8>::reader(&nodes[MEMBERS], "scores");
+    assert_eq!(tailing.staleness(), std::time::Duration::MAX);
+
+    let readers = [&observers[0], &tailing];
+    within(join_all(readers.map(|reader| reader.when().online()))).await;
+    pass(20).await;
+    assert!(!is_member(&nodes[MEMBERS], writer.group_id()));
+    assert!(readers.iter().all(|reader| reader.staleness() < secs(3)));
+
+    let others = Vec::from_iter((2..MEMBERS).chain([0]));
+    nodes.partition(&[&others, &[1], &[MEMBERS]]);
+    pass(20).await;
+    assert!(readers.iter().all(|reader| (secs(20)..secs(23)).contains(&reader.staleness())));
+
+    nodes.heal();
+    let is_current = || readers.iter().all(|reader| reader.staleness() < secs(3));
+    mosaik_tests::eventually(secs(60), "their return", is_current).await;
+}

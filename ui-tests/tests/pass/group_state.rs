@@ -493,3 +493,35 @@ impl ByHand {
         self.value
     }
 }
+
+mod own_names {
+    use mosaik::groups::{GroupKey, Observe};
+
+    #[mosaik::group_state("ui.library", quorum = 1)]
+    #[derive(Clone, Default)]
+    struct Library;
+
+    #[mosaik::group_state]
+    impl Library {
+        pub fn staleness(&self) -> String {
+            "own query".into()
+        }
+    }
+
+    impl Library {
+        fn reader() -> &'static str {
+            "own function"
+        }
+    }
+
+    #[mosaik::network_test(sim)]
+    async fn own_reader_and_staleness_win(nodes: [mosaik::Network; 2]) {
+        assert_eq!(Library::reader(), "own function");
+
+        let key = GroupKey::from_secret("library");
+        let _member = Library::join(&nodes[0], key);
+        let reader = <Library as Observe>::reader(&nodes[1], key);
+        reader.when().online().await;
+        assert_eq!(reader.staleness().await.unwrap(), "own query");
+    }
+}

@@ -195,7 +195,7 @@ fn outbox_methods(model: &Model, generics: &Generics) -> Option<TokenStream> {
 
     let (_, types, _) = generics.split_for_impl();
     let mut linked = generics.clone();
-    linked.params.push(parse_quote!(__L: #private::groups::GroupLink<Machine = #name #types>));
+    linked.params.push(parse_quote!(__L: #private::groups::QueryLink<State = #name #types>));
     let (impl_generics, _, bounds) = linked.split_for_impl();
 
     let methods = model.outboxes.iter().enumerate().map(|(position, outbox)| {

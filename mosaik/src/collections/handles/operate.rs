@@ -105,6 +105,14 @@ macro_rules! operations {
                 self.port.store().member().failure()
             }
 
+            /// Returns the time since this node's copy was last known to be current; see
+            /// [`Group::staleness`](crate::groups::Group::staleness). A reader that tails a member learns
+            /// that with each change, and every 2 s without one.
+            #[must_use]
+            pub fn staleness(&self) -> std::time::Duration {
+                crate::groups::member::staleness::staleness(self.port.store().member())
+            }
+
             /// Returns the version in which the collection works, and the writers that hold its switch
             /// back. It is `None` until this node has joined.
             #[must_use]

@@ -162,7 +162,10 @@ impl ReplicaApplier {
         self.replica.reveal();
         shown.send_replace(Some(self.incarnation));
 
-        self.core.results().update(|state| state.shows_unconfirmed = false);
+        self.core.results().update(|state| {
+            state.shows_unconfirmed = false;
+            state.shows_differing = false;
+        });
         let applied = self.replica.applied();
         // Reports the earlier state as reverted, without showing a lower index.
         self.writer.update_applied(|known| known.set(Cursor::zero()) | known.set(applied));

@@ -6,7 +6,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{group::Group, options::GroupOptions};
+use super::{group::Group, options::GroupOptions, reader::GroupReader};
 use crate::{
     groups::{
         Client, Groups,
@@ -139,6 +139,11 @@ pub enum JoinError {
     /// This node is in the group already, with a state machine of another type and the same name.
     #[error("this node is in group {0} already, with another type of state machine")]
     TypeMismatch(GroupId),
+    /// This node has opened a [reader](crate::groups::GroupReader) of the group with another initial state.
+    #[error(
+        "this node reads the group already, with another initial state: join it before opening the reader"
+    )]
+    ReaderFirst,
     /// The node's peer record is too full to announce the group.
     #[error("the group cannot be announced: {0}")]
     NotAnnounced(String),
@@ -446,7 +451,19 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     /// [`GroupBuilder::try_join`] returns the error instead.
     #[must_use]
     pub fn join(self) -> Group<M> {
-        let (groups, config, machine) = self.into_parts();
+        let preference = self.machine.leadership_preference();
+        self.join_as(preference)
+    }
+
+    /// Like [`join`](Self::join), as a [reader](GroupReader). Give it the quorum, storage, tickets and zone
+    /// that the members have. On a node that is a member too, both share one state.
+    #[must_use]
+    pub fn reader(self) -> GroupReader<M> {
+        GroupReader::new(self.join_as(LeadershipPreference::Observer))
+    }
+
+    fn join_as(self, preference: LeadershipPreference) -> Group<M> {
+        let (groups, config, machine) = self.into_parts(preference);
         let checked = check(&config).and_then(|()| check_types(&config));
         match checked.and_then(|()| groups.join(config.clone(), machine.clone())) {
             Ok(group) => group,
@@ -462,7 +479,8 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     /// # Errors
     /// See [`JoinError`].
     pub fn try_join(self) -> Result<Group<M>, JoinError> {
-        let (groups, config, machine) = self.into_parts();
+        let preference = self.machine.leadership_preference();
+        let (groups, config, machine) = self.into_parts(preference);
         check(&config)?;
         check_types(&config)?;
         groups.join(config, machine)
@@ -488,13 +506,12 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
         builder.connect(machine.signature(), machine.version(), Some(machine.schema()), ticketed)
     }
 
-    fn into_parts<'g>(self) -> (&'g Groups, GroupConfig, M)
+    fn into_parts<'g>(self, preference: LeadershipPreference) -> (&'g Groups, GroupConfig, M)
     where
         Self: 'g,
     {
         let Self { groups, key, options, machine } = self;
         let signature = machine.signature();
-        let preference = machine.leadership_preference();
         let lacks_quorum = options.quorum.is_none()
             && options.on_rivals == OnRivals::default()
             && TypeId::of::<M>() != TypeId::of::<NoOp>();

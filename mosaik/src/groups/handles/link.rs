@@ -1,5 +1,5 @@
-//! The ways in which the handle of a `#[group_state]` reaches its group: as a member or as a client, and
-//! with or without a key.
+//! The ways in which the handle of a `#[group_state]` reaches its group: as a member, a client or a reader,
+//! and with or without a key.
 
 use std::{fmt, sync::Arc};
 
@@ -18,6 +18,24 @@ pub trait GroupLink: Clone + fmt::Debug + Send + Sync + 'static {
 
     #[doc(hidden)]
     fn __route(&self) -> (GroupRoute<Self::Machine>, CommandMode<'_>);
+}
+
+/// A [`GroupLink`] or a [`GroupReader`](crate::groups::GroupReader). The generated handle has the queries
+/// and outboxes over each, and the commands only over the former.
+pub trait QueryLink: Clone + fmt::Debug + Send + Sync + 'static {
+    /// The group's state machine.
+    type State: StateMachine;
+
+    #[doc(hidden)]
+    fn __query_route(&self) -> GroupRoute<Self::State>;
+}
+
+impl<L: GroupLink> QueryLink for L {
+    type State = L::Machine;
+
+    fn __query_route(&self) -> GroupRoute<L::Machine> {
+        self.__route().0
+    }
 }
 
 #[doc(hidden)]

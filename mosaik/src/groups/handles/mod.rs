@@ -11,6 +11,7 @@ pub(crate) mod named;
 mod namesakes;
 mod options;
 pub(crate) mod pending;
+pub(crate) mod reader;
 pub(crate) mod registry;
 pub(crate) mod report;
 pub(crate) mod typed;

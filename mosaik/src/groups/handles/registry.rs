@@ -272,7 +272,22 @@ impl Registry {
         config: GroupConfig,
         machine: M,
     ) -> Result<Group<M>, JoinError> {
-        let handle = self.join_with(config, |parts| self.begin_machine(parts, machine))?;
+        let may_vote = config.preference != LeadershipPreference::Observer;
+        let start = Arc::new(machine);
+        let handle = self.join_with(config, |parts| self.begin_machine(parts, start.clone()))?;
+
+        // The node has opened a reader first. If it founds the group, it does so with that reader's state.
+        let core = handle.shared.core();
+        if may_vote
+            && core.is_observer()
+            && let Some(first) = &handle.reader_start
+        {
+            let [running, asked] = [first, &start].map(|state| state.digest().ok());
+            if running != asked {
+                return Err(JoinError::ReaderFirst);
+            }
+            core.enlist();
+        }
         Ok(Group::new(handle))
     }
 
@@ -280,9 +295,11 @@ impl Registry {
     fn begin_machine<M: StateMachine>(
         &self,
         NewMemberParts { core, leave, clients }: NewMemberParts,
-        machine: M,
+        start: Arc<M>,
     ) -> (MemberHandle<M>, MachineFactory) {
-        let start = Arc::new(machine);
+        let is_reader =
+            core.is_observer() && start.leadership_preference() != LeadershipPreference::Observer;
+        let reader_start = is_reader.then(|| start.clone());
         let published = MachineHost::begin(start.clone()).published();
 
         let state = published.clone();
@@ -300,7 +317,7 @@ impl Registry {
         if let Some(access) = clients {
             start_services(&shared, &access);
         }
-        (MemberHandle { shared, _leave: leave }, factory)
+        (MemberHandle { shared, reader_start, _leave: leave }, factory)
     }
 
     /// Returns the existing member's handle, or starts a member with the handle that `begin`
@@ -521,7 +538,7 @@ impl Registry {
     ) -> Group<M> {
         let NewMemberParts { core, leave, .. } = self.ended_member(config, cause);
         let shared = Arc::new(TypedMember::new(core, MachineHost::new(machine).published()));
-        Group::new(Arc::new(MemberHandle { shared, _leave: leave }))
+        Group::new(Arc::new(MemberHandle { shared, reader_start: None, _leave: leave }))
     }
 
     /// Like `ended`, for any type of handle.

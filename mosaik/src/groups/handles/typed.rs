@@ -12,7 +12,7 @@ pub use super::{
     client::Client,
     error::{CommandError, QueryError},
     group::Group,
-    link::GroupLink,
+    link::{GroupLink, QueryLink},
 };
 use super::{
     builder::SetGroupOptions,
@@ -114,10 +114,10 @@ pub trait GroupStateImplBlock: StateMachine {
     fn open(group: Group<Self>) -> Self::Handle;
 
     /// The same handle over any link.
-    type HandleOver<L: GroupLink<Machine = Self>>;
+    type HandleOver<L: QueryLink<State = Self>>;
 
     /// Wraps a link in the generated handle.
-    fn __over<L: GroupLink<Machine = Self>>(link: L) -> Self::HandleOver<L>;
+    fn __over<L: QueryLink<State = Self>>(link: L) -> Self::HandleOver<L>;
 }
 
 /// Implemented by each `#[group_state] impl`, so that the conflict of two explains itself.
@@ -185,9 +185,9 @@ pub fn is_due(ctx: &ApplyContext, deadline: impl FnOnce() -> Option<DateTime<Utc
 }
 
 /// Returns the handle of the outbox at this position in [`StateMachine::__outboxes`].
-pub fn outbox<L: GroupLink, O: OutboxType>(link: &L, position: usize) -> OutboxHandle<O::Item> {
-    let (route, _) = link.__route();
-    let field = &L::Machine::__outboxes()[position];
+pub fn outbox<L: QueryLink, O: OutboxType>(link: &L, position: usize) -> OutboxHandle<O::Item> {
+    let route = link.__query_route();
+    let field = &L::State::__outboxes()[position];
     let name = field.names[0];
 
     match route {
@@ -222,7 +222,7 @@ pub fn command<M: StateMachine, R: 'static>(
 
 /// Runs a linearizable query. `answer` extracts its result from the enum of all results.
 pub fn query<M: StateMachine, R: 'static>(
-    (route, _): (GroupRoute<M>, CommandMode<'_>),
+    route: GroupRoute<M>,
     query: M::Query,
     answer: fn(M::QueryResult) -> Option<R>,
 ) -> impl Future<Output = Result<R, QueryError<M>>> + Send + Sync + 'static + use<M, R> {

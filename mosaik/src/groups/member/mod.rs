@@ -12,6 +12,7 @@ mod reader;
 pub(crate) mod results;
 pub(crate) mod served_readers;
 mod services;
+pub(crate) mod staleness;
 pub(crate) mod state;
 pub(crate) mod time;
 pub(crate) mod typed;

@@ -1,4 +1,4 @@
-//! The handle: a `Group` or a `Client` with a method for each command and query.
+//! The handle: a `Group`, a `Client` or a `GroupReader` with a method for each command and query.
 
 use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens, quote};
@@ -11,9 +11,10 @@ use super::{
 
 pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
     let declaration = declaration(model, names);
-    let methods = methods(model, names);
+    let commands = methods(model, names, Kind::Command);
+    let queries = methods(model, names, Kind::Query);
     let impls = impls(model, names);
-    quote!(#declaration #methods #impls)
+    quote!(#declaration #commands #queries #impls)
 }
 
 /// Generic over the machine, with the state as the default: so no impl names the state's type,
@@ -42,23 +43,27 @@ fn declaration(model: &Model, names: &Names) -> TokenStream {
         )]
         pub struct #handle<
             __M: #private::groups::StateMachine #default,
-            __L: #private::groups::GroupLink<Machine = __M> = #private::groups::Group<__M>,
+            __L: #private::groups::QueryLink<State = __M> = #private::groups::Group<__M>,
         >(__L);
     }
 }
 
-fn methods(model: &Model, names: &Names) -> TokenStream {
+/// Commands and queries stand in separate blocks, since a reader has only the latter.
+fn methods(model: &Model, names: &Names, kind: Kind) -> TokenStream {
     let handle = &names.handle;
     let state = &model.block.self_ty;
     let private = model.krate.private();
     let mut generics = bounded(model);
-    generics.params.push(parse_quote!(__L: #private::groups::GroupLink<Machine = #state>));
+    generics.params.push(match kind {
+        Kind::Command => parse_quote!(__L: #private::groups::GroupLink<Machine = #state>),
+        Kind::Query => parse_quote!(__L: #private::groups::QueryLink<State = #state>),
+    });
     let (impl_generics, _, bounds) = generics.split_for_impl();
 
     let methods = model
         .methods
         .iter()
-        .filter(|method| method.timer.is_none())
+        .filter(|method| method.kind == kind && method.timer.is_none())
         .map(|method| self::method(model, names, method));
 
     quote! {
@@ -88,9 +93,9 @@ fn method(model: &Model, names: &Names, method: &Method) -> TokenStream {
     let state = &model.block.self_ty;
     let Method { cfgs, docs, lints, vis, name, variant, arguments, output, .. } = method;
     let (question, result) = names.pair(method.kind);
-    let (call, error) = match method.kind {
-        Kind::Command => (quote!(command), quote!(CommandError)),
-        Kind::Query => (quote!(query), quote!(QueryError)),
+    let (call, route, error) = match method.kind {
+        Kind::Command => (quote!(command), quote!(GroupLink::__route), quote!(CommandError)),
+        Kind::Query => (quote!(query), quote!(QueryLink::__query_route), quote!(QueryError)),
     };
 
     let parameters =
@@ -116,7 +121,7 @@ fn method(model: &Model, names: &Names, method: &Method) -> TokenStream {
             Output = #private::core::result::Result<#output, #private::groups::#error<#state>>,
         > + #private::core::marker::Send + #private::core::marker::Sync + 'static + use<#(#captured,)* __L> {
             #private::groups::#call(
-                #private::groups::GroupLink::__route(&self.0),
+                #private::groups::#route(&self.0),
                 #question::#variant { #(#fields,)* },
                 |#value| match #value {
                     #result::#variant(#value) => #private::core::option::Option::Some(#value),
@@ -133,7 +138,8 @@ fn impls(model: &Model, names: &Names) -> TokenStream {
     let state = &model.block.self_ty;
     let generics = bounded(model);
     let (impl_generics, _, bounds) = generics.split_for_impl();
-    let any = quote!(__M: #private::groups::StateMachine, __L: #private::groups::GroupLink<Machine = __M>);
+    let any =
+        quote!(__M: #private::groups::StateMachine, __L: #private::groups::QueryLink<State = __M>);
 
     quote! {
         #[automatically_derived]
@@ -144,9 +150,9 @@ fn impls(model: &Model, names: &Names) -> TokenStream {
                 #handle(group)
             }
 
-            type HandleOver<__L: #private::groups::GroupLink<Machine = Self>> = #handle<Self, __L>;
+            type HandleOver<__L: #private::groups::QueryLink<State = Self>> = #handle<Self, __L>;
 
-            fn __over<__L: #private::groups::GroupLink<Machine = Self>>(link: __L) -> Self::HandleOver<__L> {
+            fn __over<__L: #private::groups::QueryLink<State = Self>>(link: __L) -> Self::HandleOver<__L> {
                 #handle(link)
             }
         }

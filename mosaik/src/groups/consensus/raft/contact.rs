@@ -302,6 +302,19 @@ impl RaftNode {
         }
     }
 
+    /// Returns the time of this member's last contact with its leader, or of a leader's with its quorum.
+    pub(crate) fn last_contact(&self) -> Option<Instant> {
+        let now = Instant::now();
+        match self.current_view().role {
+            Role::Leader if self.is_in_touch() => Some(now),
+            Role::Leader => now.checked_sub(self.contact().lease),
+            Role::Follower | Role::Learner | Role::Candidate => {
+                Some(self.contact().lock().leader_contact)
+            }
+            Role::Stopped => None,
+        }
+    }
+
     /// Returns true if this member expects heartbeats or responses from `member`, and they have
     /// stopped. Only a leader and its followers exchange them.
     pub(crate) fn is_silent(&self, member: &MemberId) -> bool {

@@ -5,7 +5,7 @@ mod operate;
 mod queries;
 mod sync;
 
-use std::{fmt, sync::Arc};
+use std::{fmt, sync::Arc, time::Duration};
 
 use tokio::sync::broadcast;
 use tokio_util::sync::DropGuard;
@@ -14,7 +14,7 @@ use crate::{
     groups::{
         consensus::bonds::Bonds,
         health::event::GroupEvent,
-        member::{state::MemberState, typed::TypedMember, when::When},
+        member::{staleness::staleness, state::MemberState, typed::TypedMember, when::When},
         replica::{config::GroupConfig, machine::StateMachine},
         types::index::{Cursor, Index},
     },
@@ -63,6 +63,8 @@ pub struct Group<M: StateMachine>(Arc<MemberHandle<M>>);
 /// The value shared by all clones of a [`Group`]. Dropping it makes the member leave.
 pub(crate) struct MemberHandle<M: StateMachine> {
     pub(crate) shared: Arc<TypedMember<M>>,
+    /// The initial state, if the member began as a [`GroupReader`](crate::groups::GroupReader).
+    pub(crate) reader_start: Option<Arc<M>>,
     /// Tells the worker to leave.
     pub(crate) _leave: DropGuard,
 }
@@ -125,6 +127,14 @@ impl<M: StateMachine> Group<M> {
     #[must_use]
     pub fn committed(&self) -> Index {
         self.core().applied().index()
+    }
+
+    /// Returns the time since this node's state was last known to be current, or `Duration::MAX` if it
+    /// has never been. That is its last contact with a leader that has a quorum, while it was
+    /// [online](When::online). So it stays near the heartbeat interval, and grows on a node that is cut off.
+    #[must_use]
+    pub fn staleness(&self) -> Duration {
+        staleness(self.core())
     }
 
     /// The position of the last command in this member's log, committed or not.

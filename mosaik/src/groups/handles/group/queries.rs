@@ -1,6 +1,6 @@
 //! Weak and linearizable reads of a group's state.
 
-use futures::stream;
+use futures::{Stream, stream};
 
 use super::{Group, sync::SyncFuture};
 use crate::{
@@ -120,13 +120,16 @@ impl<M: StateMachine> Group<M> {
         &self,
         view: impl Fn(&M) -> T + Send + 'static,
     ) -> Watching<T> {
-        let core = self.shared().core();
+        let published = self.shared().published().clone();
+        let ended = self.core().tasks().token().clone();
+        Watching::new(move || published.read(|state, _| view(state)), self.state_changes(), ended)
+    }
+
+    /// Returns a stream that yields after each change of this member's state.
+    pub(crate) fn state_changes(&self) -> impl Stream<Item = ()> + Send + use<M> {
+        let core = self.core();
         let applied = changes(core.applied_watch().subscribe());
         // A new incarnation may have a different state at the same position.
-        let changes = stream::select(applied, changes(core.leader_status().subscribe()));
-
-        let published = self.shared().published().clone();
-        let ended = core.tasks().token().clone();
-        Watching::new(move || published.read(|state, _| view(state)), changes, ended)
+        stream::select(applied, changes(core.leader_status().subscribe()))
     }
 }

@@ -56,6 +56,8 @@ pub(crate) struct ResultsState {
     pub(crate) was_led: bool,
     /// True while handles read the state of an earlier replica that was not confirmed.
     pub(crate) shows_unconfirmed: bool,
+    /// True if that state was also found to differ.
+    pub(crate) shows_differing: bool,
     /// True from the snapshot of an orderly stop on, which must cover all answers.
     pub(crate) is_stopping: bool,
 }
@@ -81,6 +83,11 @@ impl ResultsState {
             has_unsuitable_digest: state.has_unsuitable_digest,
             leader: self.leader,
         }
+    }
+
+    /// Returns true if a checkpoint has shown that the state which handles read is not the group's.
+    pub(crate) fn shows_difference(&self) -> bool {
+        self.shows_differing || self.confirmation.differs_at().is_some()
     }
 
     pub(crate) fn is_closed(&self) -> bool {
@@ -115,6 +122,7 @@ impl MemberResults {
                 confirmation: Confirmation::new(state.confirmation.build(), provenance),
                 findings: std::mem::take(&mut state.findings),
                 shows_unconfirmed: state.shows_unconfirmed || !state.confirmation.is_confirmed(),
+                shows_differing: state.shows_difference(),
                 ..ResultsState::default()
             };
         });
@@ -127,7 +135,13 @@ impl MemberResults {
     /// Changes the state. Watchers wake for a new claim, a matching checkpoint or a replaced state.
     pub(crate) fn update<R>(&self, change: impl FnOnce(&mut ResultsState) -> R) -> R {
         let watched = |state: &ResultsState| {
-            (state.claim(), state.confirmation.matched(), state.confirmation.replacements())
+            let confirmation = &state.confirmation;
+            (
+                state.claim(),
+                confirmation.matched(),
+                confirmation.replacements(),
+                state.shows_differing,
+            )
         };
 
         let mut output = None;

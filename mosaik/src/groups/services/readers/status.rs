@@ -9,7 +9,7 @@ use crate::groups::{
         outage::{Outage, OutageWatch},
         status::Unready,
     },
-    member::{caller::LeaderStatus, state::MemberWriter},
+    member::{caller::LeaderStatus, staleness::record_current, state::MemberWriter},
 };
 
 /// A reader is online while it has all that an online member has applied, or had it within a lease.
@@ -36,6 +36,9 @@ impl TailStatus {
         self.stale_since = None;
         self.is_failing = false;
         self.outages.recovered();
+        if status.online {
+            record_current(self.writer.member(), Instant::now());
+        }
         self.writer.set_leader_status(status);
         self.writer.member().health().set(None);
     }

@@ -94,7 +94,8 @@ impl Checkpoints {
     pub(super) async fn step(&mut self, inputs: ResultsInputs<'_>) {
         let ResultsInputs { cx, active, peers, .. } = inputs;
         self.is_mixed = upgrades::is_mixed(cx, peers);
-        self.schedule.is_eager = self.is_mixed && !cx.config().is_collection();
+        self.schedule.is_eager =
+            !cx.config().is_collection() && (self.is_mixed || inputs.has_unverified_reader());
         self.finish_deferred_comparison(cx);
 
         let (state, hashing) =

@@ -74,6 +74,15 @@ impl ResultsInputs<'_> {
         self.peers.has_writer_among(&self.cx.core.formats().levels.lacking(Feature::Builds))
     }
 
+    /// Returns true if a reader computes its state with another build, and is not known to differ.
+    fn has_unverified_reader(&self) -> bool {
+        self.peers.results(self.active.id()).any(|(member, claim)| {
+            !claim.build.runs(claim.leading)
+                && !claim.differs
+                && self.peers.preference(&member) == Some(VotingPreference::Observer)
+        })
+    }
+
     /// Passes the claims of the peers to the replica.
     fn share_claims(&self) {
         let Self { cx, active, peers, .. } = self;
@@ -231,6 +240,10 @@ impl ResultsKeeper {
 
         let group = cx.group();
         let name = cx.name();
+        if range.is_of_other_build && cx.core.is_observer() {
+            return tracing::warn!(%group, %index, "{name} differs on this reader, whose build is not the members'; \
+                `read` and `watch` fail until they run the same build");
+        }
         if range.is_of_other_build {
             return tracing::info!(%group, %index, "{name} has other results with this build than were acknowledged, \
                 and does not answer from them");

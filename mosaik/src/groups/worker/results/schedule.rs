@@ -23,7 +23,8 @@ pub(crate) struct CheckpointSchedule {
     /// True if a command was undecodable or panicked at a member, and no checkpoint has followed.
     is_requested: bool,
 
-    /// True if a checkpoint is due after any command, since `apply` may exceed the agreed format.
+    /// True if a checkpoint is due after any command, since `apply` may exceed the agreed format, or
+    /// a reader of another build shows its own state.
     pub(super) is_eager: bool,
     /// The times that the last two checkpoints took, the latest first.
     costs: [Duration; 2],

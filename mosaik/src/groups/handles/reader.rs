@@ -1,0 +1,210 @@
+//! The handle of a reader of a state machine.
+
+use std::time::Duration;
+
+use futures::{StreamExt, stream};
+
+use super::{
+    error::QueryError,
+    group::Group,
+    link::{GroupRoute, QueryLink},
+    typed::{GroupStateImplBlock, GroupStateStruct},
+};
+use crate::{
+    functions::ErrorText,
+    groups::{
+        Consistency, GroupEvent, GroupFailure, GroupKey, Index, QueryResultAt, StateMachine, When,
+        member::{results::ResultsState, typed::TypedMember},
+    },
+    id::{GroupId, PeerId},
+    network::Network,
+    util::watching::{Watching, changes},
+};
+
+/// Keeps a copy of a group's state as an observer: it never votes or leads, and has no commands. See
+/// the [guide](crate::guide::groups#readers).
+///
+/// Cheap to clone. When the last handle is dropped, the reader leaves the group.
+///
+/// ```
+/// use mosaik::groups::{GroupKey, Observe};
+///
+/// # #[mosaik::group_state("docs.counter", quorum = 3)]
+/// # #[derive(Clone, Default)]
+/// # struct Counter(u64);
+/// # #[mosaik::group_state]
+/// # impl Counter {
+/// #     pub fn add(&mut self, by: u64) {
+/// #         self.0 += by;
+/// #     }
+/// # }
+/// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+/// // `Counter` is a `#[group_state]`. Its handle wraps a `GroupReader<Counter>`.
+/// let counter = Counter::reader(&network, GroupKey::from_secret("counters"));
+/// counter.when().online().await;
+/// let total = counter.read(|state| state.0)?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, derive_more::Debug)]
+#[debug("GroupReader({})", _0.id().fmt_short())]
+pub struct GroupReader<M: StateMachine>(Group<M>);
+
+/// The reason why a [`GroupReader`] does not show its state.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum ReaderError {
+    /// The reader has computed another state than the members. That ends when it runs their build, and
+    /// has loaded their state. Queries still work, since the leader runs them.
+    #[error(
+        "this reader's state differs from the group's; it loads that once it runs the members' build"
+    )]
+    Differs,
+    /// The group has failed on this node, or could not be joined.
+    #[error(transparent)]
+    Failed(GroupFailure),
+}
+
+impl From<ReaderError> for ErrorText {
+    fn from(error: ReaderError) -> Self {
+        Self::of(&error)
+    }
+}
+
+impl<M: StateMachine> GroupReader<M> {
+    pub(super) fn new(observer: Group<M>) -> Self {
+        Self(observer)
+    }
+
+    /// Reads this node's state, under the rules of [`Group::read`]. It is the initial state until the
+    /// reader is [online](When::online), and an [old one](Self::staleness) while it is cut off.
+    ///
+    /// # Errors
+    /// See [`ReaderError`].
+    pub fn read<R>(&self, read: impl FnOnce(&M) -> R) -> Result<R, ReaderError> {
+        read_checked(self.0.shared(), read)
+    }
+
+    /// Like [`Group::watch`], with the errors of [`read`](Self::read). The stream goes on after
+    /// [`ReaderError::Differs`].
+    pub fn watch<T: Clone + PartialEq + Send + 'static>(
+        &self,
+        view: impl Fn(&M) -> T + Send + 'static,
+    ) -> Watching<Result<T, ReaderError>> {
+        let core = self.0.core();
+        let ended = core.tasks().token().clone();
+
+        // A last value follows the end of the group, so that a failure reaches the stream.
+        let changes = stream::select(self.0.state_changes(), changes(core.results().subscribe()));
+        let changes = changes.take_until(ended.cancelled_owned()).chain(stream::iter([()]));
+
+        let member = self.0.shared().clone();
+        Watching::new(move || read_checked(&member, &view), changes, Default::default())
+    }
+
+    /// Like [`Group::query`] with [`Consistency::Strong`], for a hand-written state machine.
+    ///
+    /// # Errors
+    /// See [`QueryError`].
+    pub fn query(
+        &self,
+        query: M::Query,
+    ) -> impl Future<Output = Result<QueryResultAt<M>, QueryError<M>>> + Send + Sync + 'static + use<M>
+    {
+        self.0.query(query, Consistency::Strong)
+    }
+
+    /// See [`Group::staleness`].
+    #[must_use]
+    pub fn staleness(&self) -> Duration {
+        self.0.staleness()
+    }
+
+    /// Returns the group id.
+    #[must_use]
+    pub fn id(&self) -> &GroupId {
+        self.0.id()
+    }
+
+    /// See [`Group::leader`].
+    #[must_use]
+    pub fn leader(&self) -> Option<PeerId> {
+        self.0.leader()
+    }
+
+    /// Returns the conditions of the group that can be awaited.
+    #[must_use]
+    pub fn when(&self) -> &When {
+        self.0.when()
+    }
+
+    /// See [`Group::committed`].
+    #[must_use]
+    pub fn committed(&self) -> Index {
+        self.0.committed()
+    }
+
+    /// See [`Group::failure`].
+    #[must_use]
+    pub fn failure(&self) -> Option<GroupFailure> {
+        self.0.failure()
+    }
+
+    /// See [`Group::events`].
+    #[must_use]
+    pub fn events(&self) -> tokio::sync::broadcast::Receiver<GroupEvent> {
+        self.0.events()
+    }
+}
+
+fn read_checked<M: StateMachine, R>(
+    member: &TypedMember<M>,
+    read: impl FnOnce(&M) -> R,
+) -> Result<R, ReaderError> {
+    let core = member.core();
+    if let Some(failure) = core.failure() {
+        return Err(ReaderError::Failed(failure));
+    }
+    if core.results().read(ResultsState::shows_difference) {
+        return Err(ReaderError::Differs);
+    }
+
+    Ok(member.published().read(|state, _| read(state)))
+}
+
+impl<M: StateMachine> QueryLink for GroupReader<M> {
+    type State = M;
+
+    fn __query_route(&self) -> GroupRoute<M> {
+        GroupRoute::Member(self.0.clone())
+    }
+}
+
+/// The handle that [`Observe::reader`] returns.
+pub type GroupReaderOf<M> = <M as GroupStateImplBlock>::HandleOver<GroupReader<M>>;
+
+/// Creates the [readers](GroupReader) of a `#[group_state]`. It is a trait so that a type's own `reader`
+/// wins.
+pub trait Observe: GroupStateStruct + GroupStateImplBlock {
+    /// Joins the group as an observer. It needs the key and the tickets of a member.
+    #[must_use = "the group is left when its last handle is dropped"]
+    fn reader(network: &Network, key: impl Into<GroupKey>) -> GroupReaderOf<Self>
+    where
+        Self: Default,
+    {
+        Self::reader_with(network, key, Self::default())
+    }
+
+    /// Like [`reader`](Self::reader), for a state without a default. The group's state replaces `initial`.
+    #[must_use = "the group is left when its last handle is dropped"]
+    fn reader_with(
+        network: &Network,
+        key: impl Into<GroupKey>,
+        initial: Self,
+    ) -> GroupReaderOf<Self> {
+        let builder = Self::__declare(network.groups().with_key(key));
+        Self::__over(builder.with_state_machine(initial).reader())
+    }
+}
+
+impl<M: GroupStateStruct + GroupStateImplBlock> Observe for M {}

@@ -1,0 +1,31 @@
+//! The time at which a member's or a reader's state was last known to be current.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::state::MemberState;
+use crate::util::sync::Mutex;
+
+/// Keeps that time while the member is offline, and for a tailing reader, which has no Raft node.
+#[derive(Default)]
+struct LastCurrent(Mutex<Option<Instant>>);
+
+/// Records the last contact of an online member with its group. Call it before either changes.
+pub(super) fn record_contact(core: &MemberState) {
+    let is_online = core.leader_status().borrow().online;
+    if is_online && let Some(contact) = core.node().and_then(|node| node.last_contact()) {
+        record_current(core, contact);
+    }
+}
+
+pub(crate) fn record_current(core: &MemberState, at: Instant) {
+    let mut last = core.service::<LastCurrent>().0.lock();
+    *last = last.max(Some(at));
+}
+
+/// Returns the time since the state was last current; `Duration::MAX` if it has never been.
+pub(crate) fn staleness(core: &MemberState) -> Duration {
+    record_contact(core);
+    core.service::<LastCurrent>().0.lock().map_or(Duration::MAX, |at| at.elapsed())
+}
