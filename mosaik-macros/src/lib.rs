@@ -267,6 +267,8 @@ pub fn pipeline(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | Option | Meaning |
 /// |---|---|
 /// | `"my-app"` | the network's name unless `--network` gives another; else the package's name |
+/// | `roles(api = 2, mailer)` | functions of which `--role` runs one after `main`, each with the number of nodes that are wanted; else 1. See the guide's chapter on roles |
+/// | `default_env = Args::default_env` | if no role is named: a function from `&Args` to values for `MOSAIK_*` variables that are not set |
 /// | `tags = ["matcher", TAG]` | what the node is tagged with |
 /// | `labels = ["zone=eu", ("rack", rack())]` | what it shows in plain text |
 /// | `offline = true` | uses no service on the internet unless `--offline=false` says otherwise |

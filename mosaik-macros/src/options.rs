@@ -54,6 +54,10 @@ impl Key {
         Self { name, kind: Kind::Paths, repeats: false, example }
     }
 
+    pub(crate) const fn names(name: &'static str, example: &'static str) -> Self {
+        Self { name, kind: Kind::Names, repeats: false, example }
+    }
+
     pub(crate) const fn flag(name: &'static str) -> Self {
         Self { name, kind: Kind::Flag, repeats: false, example: name }
     }
@@ -70,6 +74,8 @@ pub(crate) enum Kind {
     Path,
     /// `name(first, second)`.
     Paths,
+    /// `name(first = expression, second)`, with names of the user's choice.
+    Names,
     Flag,
     Group(&'static [Key]),
 }
@@ -90,6 +96,7 @@ enum Value {
     Type(Type),
     Path(Path),
     Paths(Vec<Path>),
+    Names(Vec<(Ident, Option<Expr>)>),
     Flag,
     Group(Options),
 }
@@ -130,6 +137,16 @@ impl Options {
     pub(crate) fn paths<'s>(&'s self, name: &'s str) -> impl Iterator<Item = &'s Path> {
         self.values(name).flat_map(|value| match value {
             Value::Paths(paths) => &paths[..],
+            _ => &[],
+        })
+    }
+
+    pub(crate) fn names<'s>(
+        &'s self,
+        name: &'s str,
+    ) -> impl Iterator<Item = &'s (Ident, Option<Expr>)> {
+        self.values(name).flat_map(|value| match value {
+            Value::Names(names) => &names[..],
             _ => &[],
         })
     }
@@ -256,6 +273,13 @@ impl Options {
                 let paths = content.parse_terminated(Path::parse_mod_style, Token![,])?;
                 Value::Paths(paths.into_iter().collect())
             }
+            Kind::Names if input.peek(token::Paren) => {
+                let content;
+                syn::parenthesized!(content in input);
+                Value::Names(
+                    content.parse_terminated(named_value, Token![,])?.into_iter().collect(),
+                )
+            }
             Kind::Expr | Kind::Type | Kind::Path if assigned => {
                 input.parse::<Token![=]>()?;
                 if matches!(key.kind, Kind::Type | Kind::Path) && input.peek(Lit) {
@@ -277,6 +301,13 @@ impl Options {
         self.entries.push((name, value));
         Ok(())
     }
+}
+
+/// Reads `name` or `name = expression`.
+fn named_value(input: ParseStream) -> Result<(Ident, Option<Expr>)> {
+    let name = input.parse()?;
+    let is_assigned = input.parse::<Option<Token![=]>>()?.is_some();
+    Ok((name, is_assigned.then(|| input.parse()).transpose()?))
 }
 
 /// The message for an option of a known name and a wrong form.

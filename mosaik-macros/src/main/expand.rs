@@ -1,10 +1,10 @@
 //! Writes a `#[main]` function out.
 
 use proc_macro2::{Span, TokenStream};
-use quote::quote;
-use syn::Ident;
+use quote::{quote, quote_spanned};
+use syn::{Ident, ext::IdentExt};
 
-use super::model::{Label, Model, Tag};
+use super::model::{Label, Model, Role, Tag};
 
 pub(super) fn expand(model: &Model) -> TokenStream {
     let private = model.krate.private();
@@ -21,10 +21,11 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     let program = program(model);
     let parameters = model.function.parameters();
     let run = match parameters[..] {
-        [] => quote!(run(#program, #inner_name)),
-        [network] => quote!(run_with_network::<#network, _>(#program, #inner_name)),
+        _ if !model.roles.is_empty() => run_with_roles(model, &program, &inner_name),
+        [] => quote!(run(#program, #inner_name).exit_code()),
+        [network] => quote!(run_with_network::<#network, _>(#program, #inner_name).exit_code()),
         [network, args, ..] => {
-            quote!(run_with_args::<#network, #args, _>(#program, #inner_name))
+            quote!(run_with_args::<#network, #args, _>(#program, #inner_name).exit_code())
         }
     };
 
@@ -32,8 +33,52 @@ pub(super) fn expand(model: &Model) -> TokenStream {
         #(#attrs)*
         #vis fn #name() -> #private::std::process::ExitCode {
             #inner
-            #private::main::#run.exit_code()
+            #private::main::#run
         }
+    }
+}
+
+fn run_with_roles(model: &Model, program: &TokenStream, main: &Ident) -> TokenStream {
+    let private = model.krate.private();
+    let (network, args) = match model.function.parameters()[..] {
+        [] => (quote!(#private::std::sync::Arc<#private::Network>), quote!(#private::main::NoArgs)),
+        [network] => (quote!(#network), quote!(#private::main::NoArgs)),
+        [network, args, ..] => (quote!(#network), quote!(#args)),
+    };
+
+    let main = start_function(model, main);
+    let roles = model.roles.iter().map(|Role { function, wanted }| {
+        let name = function.unraw().to_string();
+        let start = start_function(model, function);
+        quote!((#name, #wanted, #start))
+    });
+    let default_env = match &model.default_env {
+        Some(function) => quote!(#function),
+        None => quote!(|_| &[]),
+    };
+
+    quote! {
+        run_with_roles::<#network, #args>(
+            #program,
+            #private::main::RoleFunctions { main: #main, roles: &[#(#roles),*], default_env: #default_env },
+        )
+    }
+}
+
+/// Returns a closure that calls a function, and turns its result into an exit code.
+fn start_function(model: &Model, function: &Ident) -> TokenStream {
+    let private = model.krate.private();
+    let [network, args] = ["network", "args"].map(|name| Ident::new(name, Span::mixed_site()));
+
+    // An error about the function's result points at its name.
+    let exit_code = quote_spanned!(function.span()=> exit_code());
+    quote! {
+        |#network, #args| #private::std::boxed::Box::pin(async move {
+            #private::main::Outcome::returned(
+                #private::main::RoleFunction::start(#function, #network, #args).await,
+            )
+            .#exit_code
+        })
     }
 }
 

@@ -1,8 +1,8 @@
 //! The validated form of a `#[main]` function.
 
-use syn::{Expr, Lit, LitStr};
+use syn::{Expr, Ident, Lit, LitStr, ext::IdentExt, parse_quote};
 
-use super::parse::{ATTRIBUTE, FORM, Input};
+use super::parse::{ATTRIBUTE, FORM, Input, ROLES};
 use crate::{crate_path::CratePath, entry_fn::EntryFn, errors::Errors, intent::Id, values};
 
 pub(super) struct Model {
@@ -16,9 +16,17 @@ pub(super) struct Model {
     pub(super) offline: Option<bool>,
     pub(super) data_dir: Option<Expr>,
     pub(super) log: Option<LitStr>,
+    pub(super) roles: Vec<Role>,
+    pub(super) default_env: Option<Expr>,
     pub(super) function: EntryFn,
     /// True if the function can be called as it is.
     pub(super) sound: bool,
+}
+
+pub(super) struct Role {
+    pub(super) function: Ident,
+    /// The number of nodes, as a `u16`.
+    pub(super) wanted: Expr,
 }
 
 pub(super) enum Tag {
@@ -75,9 +83,33 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
         offline: input.offline,
         data_dir: input.data_dir,
         log: input.log,
+        roles: read_roles(input.roles, &input.function.sig.ident, errors),
+        default_env: input.default_env,
         function: input.function,
         sound,
     }
+}
+
+fn read_roles(
+    declared: Vec<(Ident, Option<Expr>)>,
+    main: &Ident,
+    errors: &mut Errors,
+) -> Vec<Role> {
+    let mut roles = Vec::<Role>::new();
+    for (function, wanted) in declared {
+        let wanted = wanted.unwrap_or_else(|| parse_quote!(1));
+        let is_number =
+            values::literal(&wanted).is_none() || values::integer(&wanted, ROLES, errors).is_some();
+
+        if function == *main {
+            errors.at(&function, format!("`{main}` runs on every node, and cannot be a role too"));
+        } else if roles.iter().any(|role| role.function.unraw() == function.unraw()) {
+            errors.at(&function, format!("the role `{function}` is declared twice"));
+        } else if is_number {
+            roles.push(Role { function, wanted });
+        }
+    }
+    roles
 }
 
 fn read_tag(expr: Expr, errors: &mut Errors) -> Option<Tag> {

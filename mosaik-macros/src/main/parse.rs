@@ -1,7 +1,7 @@
 //! Reads `#[main(…)]` and its function.
 
 use proc_macro2::TokenStream;
-use syn::{Expr, LitStr};
+use syn::{Expr, Ident, LitStr};
 
 use crate::{
     crate_path::CratePath,
@@ -14,6 +14,7 @@ use crate::{
 pub(super) const ATTRIBUTE: &str = "mosaik::main";
 pub(super) const FORM: &str = "async fn main(network: Network)";
 
+pub(super) const ROLES: &str = "roles(api = 2, server = 3, mailer)";
 const TAGS: &str = "tags = [\"matcher\"]";
 const LABELS: &str = "labels = [\"zone=eu\"]";
 const FLAVOR: &str = "flavor = \"current_thread\"";
@@ -33,6 +34,8 @@ const SPEC: Spec = Spec {
         Key::expr("offline", OFFLINE),
         Key::expr("data_dir", DATA_DIR),
         Key::expr("log", LOG),
+        Key::names("roles", ROLES),
+        Key::expr("default_env", "default_env = Args::default_env"),
         Key::CRATE,
     ],
 };
@@ -47,6 +50,8 @@ pub(super) struct Input {
     pub(super) offline: Option<bool>,
     pub(super) data_dir: Option<Expr>,
     pub(super) log: Option<LitStr>,
+    pub(super) roles: Vec<(Ident, Option<Expr>)>,
+    pub(super) default_env: Option<Expr>,
     pub(super) function: EntryFn,
 }
 
@@ -73,6 +78,17 @@ pub(super) fn parse(
     let offline = options.expr("offline").and_then(|expr| values::boolean(expr, "offline", errors));
     let log = options.expr("log").and_then(|expr| values::text(expr, LOG, errors).cloned());
 
+    if let Some(key) = options.key("roles")
+        && options.names("roles").next().is_none()
+    {
+        errors.at(key, format!("name at least one role: write `{ROLES}`"));
+    }
+    if let Some(key) = options.key("default_env")
+        && options.lacks("roles")
+    {
+        errors.at(key, format!("`default_env` chooses among roles: add `{ROLES}`"));
+    }
+
     Some(Input {
         krate: CratePath::new(options.crate_path()),
         network: options.intent.clone(),
@@ -83,6 +99,8 @@ pub(super) fn parse(
         offline,
         data_dir: options.expr("data_dir").cloned(),
         log,
+        roles: options.names("roles").cloned().collect(),
+        default_env: options.expr("default_env").cloned(),
         function,
     })
 }

@@ -55,3 +55,12 @@ fn a_wrong_signature_keeps_the_body() {
     assert_eq!(messages(expansion.clone()).len(), 3);
     assert!(expansion.to_string().contains("kept"));
 }
+
+#[test]
+fn roles_start_after_main() {
+    let item = quote!(
+        async fn main(network: Network, args: Args) {}
+    );
+    let attribute = quote!(roles(api = API_NODES, r#match), default_env = Args::default_env);
+    assert_snapshot!(pretty(main(attribute, item)));
+}

@@ -30,7 +30,7 @@ use crate::{
     Network,
     console::{Console, ConsoleError},
     discovery,
-    network::{self, NetworkBuilder, NetworkError},
+    network::{self, NetworkBuilder, NetworkError, Roles},
 };
 
 /// The reader of files and variables.
@@ -57,7 +57,7 @@ const OF_ONE_NODE: [&str; 11] = [
 /// Returns the definition of a program's arguments together with the flags of the network.
 #[must_use]
 pub fn definition<A: MainArgs>() -> Command {
-    flags::merge(A::command(), NetworkCount::One)
+    flags::merge(A::command(), NetworkCount::One, &Roles::default())
 }
 
 /// Parses the command line.
@@ -65,7 +65,8 @@ pub fn definition<A: MainArgs>() -> Command {
 /// # Errors
 /// The error to print, which may be the help.
 pub fn parse<A: MainArgs>() -> Result<(A, NetworkFlags), clap::Error> {
-    let (flags, matches) = flags::parse(A::command(), NetworkCount::One, arguments())?;
+    let (flags, matches) =
+        flags::parse(A::command(), NetworkCount::One, &Roles::default(), arguments())?;
     Ok((A::from_matches(&matches)?, NetworkFlags(flags)))
 }
 

@@ -1,5 +1,7 @@
 //! The flags of every program with `#[mosaik::main]`, merged into the program's own.
 
+mod help;
+mod roles;
 mod several;
 #[cfg(test)]
 mod tests;
@@ -8,13 +10,14 @@ use std::{ffi::OsString, net::SocketAddr, path::PathBuf, time::Duration};
 
 use clap::{ArgAction, ArgMatches, Args as _, Command, FromArgMatches as _};
 
+pub(super) use self::roles::{ClusterMode, RoleFlags};
 use super::{
     parameters::NetworkCount,
     relays::Relay,
     values::{address, build_id, failure_domain, group_file, parsed, span},
 };
 use crate::{
-    discovery::{Bootstrap, Label},
+    discovery::{Bootstrap, Label, Roles},
     groups::{Storage, Upgrade},
     network::AddressServer,
     system::text::switch,
@@ -250,6 +253,9 @@ pub(crate) struct MosaikFlags {
     #[cfg(feature = "console")]
     #[command(flatten)]
     pub(crate) console: super::console::ConsoleFlags,
+
+    #[arg(skip)]
+    pub(crate) roles: RoleFlags,
 }
 
 /// Reads the program's arguments and ours from one command line.
@@ -259,12 +265,18 @@ pub(crate) struct MosaikFlags {
 pub(super) fn parse(
     program: Command,
     networks: NetworkCount,
+    roles: &Roles,
     argv: impl IntoIterator<Item = OsString>,
 ) -> Result<(MosaikFlags, ArgMatches), clap::Error> {
-    let mut command = merge(program, networks);
+    let mut command = merge(program, networks, roles);
     let matches = command.try_get_matches_from_mut(argv)?;
-    let flags =
+
+    let mut flags =
         MosaikFlags::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
+    if !roles.declared().is_empty() {
+        flags.roles =
+            RoleFlags::from_arg_matches(&matches).map_err(|error| error.format(&mut command))?;
+    }
     Ok((flags, matches))
 }
 
@@ -273,7 +285,7 @@ pub(super) fn arguments(command: &Command) -> Vec<&clap::Arg> {
     command.get_arguments().chain(command.get_subcommands().flat_map(arguments)).collect()
 }
 
-pub(super) fn merge(program: Command, networks: NetworkCount) -> Command {
+pub(super) fn merge(program: Command, networks: NetworkCount, roles: &Roles) -> Command {
     let own = arguments(&program);
     let longs = own
         .iter()
@@ -282,14 +294,14 @@ pub(super) fn merge(program: Command, networks: NetworkCount) -> Command {
     let shorts: Vec<char> = own.iter().filter_map(|arg| arg.get_short()).collect();
     let has_subcommands = program.has_subcommands();
 
-    let merged = MosaikFlags::augment_args(program);
-    merged.mut_args(|arg| {
-        if !arg.get_id().as_str().starts_with("mosaik-") {
-            return arg;
-        }
+    let has_roles = !roles.declared().is_empty();
+    let program = if has_roles { roles::add(program, roles) } else { program };
+    MosaikFlags::augment_args(program).mut_args(|arg| {
+        let id = arg.get_id().clone();
+        let Some(name) = id.as_str().strip_prefix("mosaik-") else { return arg };
 
         // `app go --network x` as well as `app --network x go`.
-        let mut arg = arg.global(has_subcommands);
+        let mut arg = help::place(arg, name, has_roles).global(has_subcommands);
         if networks == NetworkCount::Several {
             arg = several::adapt(arg);
         }

@@ -14,6 +14,8 @@ pub(super) fn start(filter: &str) {
     let started = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(io::stderr)
+        // The report of a failed write would go to the same closed pipe, and panic.
+        .log_internal_errors(false)
         .with_ansi(io::stderr().is_terminal())
         .try_init();
     if let (Ok(()), Some(error)) = (started, wrong) {

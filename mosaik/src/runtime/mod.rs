@@ -6,6 +6,8 @@
 
 #[cfg(feature = "main")]
 mod blocked;
+#[cfg(feature = "main")]
+mod cluster;
 #[cfg(feature = "cli")]
 pub mod command;
 #[cfg(all(feature = "main", feature = "console"))]
@@ -27,6 +29,8 @@ mod program;
 #[cfg(feature = "main")]
 mod relays;
 #[cfg(feature = "main")]
+mod roles;
+#[cfg(feature = "main")]
 mod settings;
 #[cfg(feature = "main")]
 mod signals;
@@ -42,7 +46,9 @@ mod values;
 #[cfg(feature = "main")]
 pub mod main {
     pub use super::{
+        outcome::Outcome,
         program::Program,
-        start::{run, run_with_args, run_with_network},
+        roles::{RoleFunction, RoleFunctions, run_with_roles},
+        start::{NoArgs, run, run_with_args, run_with_network},
     };
 }

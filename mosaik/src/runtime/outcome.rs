@@ -33,7 +33,8 @@ enum ProgramEnd<R> {
 }
 
 impl<R> Outcome<R> {
-    pub(super) fn returned(value: R) -> Self {
+    /// The outcome of a body that has finished.
+    pub fn returned(value: R) -> Self {
         Self::new(ProgramEnd::Returned(value))
     }
 

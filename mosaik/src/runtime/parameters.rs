@@ -1,6 +1,6 @@
 //! The valid parameter types of a `#[mosaik::main]` function.
 
-use std::sync::Arc;
+use std::{slice, sync::Arc};
 
 use clap::{ArgMatches, Command, CommandFactory, FromArgMatches};
 
@@ -29,6 +29,15 @@ pub trait MainNetwork: Sized {
     /// Builds the parameter from at least one network; exactly one for [`NetworkCount::One`].
     fn from_networks(networks: Vec<Network>) -> Self;
 
+    /// Returns the networks in the parameter.
+    fn all(&self) -> &[Network];
+
+    /// Returns a value with the same nodes, for the function of a role.
+    #[must_use]
+    fn share(&self) -> Self {
+        Self::from_networks(self.all().iter().map(Network::share).collect())
+    }
+
     /// Returns the network for `Network::current`, if this parameter type shares it.
     fn shared(&self) -> Option<Arc<Network>> {
         None
@@ -39,11 +48,19 @@ impl MainNetwork for Network {
     fn from_networks(mut networks: Vec<Network>) -> Self {
         networks.pop().expect("a program joins at least one network")
     }
+
+    fn all(&self) -> &[Network] {
+        slice::from_ref(self)
+    }
 }
 
 impl MainNetwork for Arc<Network> {
     fn from_networks(networks: Vec<Network>) -> Self {
         Self::new(Network::from_networks(networks))
+    }
+
+    fn all(&self) -> &[Network] {
+        slice::from_ref(&**self)
     }
 
     fn shared(&self) -> Option<Arc<Network>> {
@@ -56,6 +73,10 @@ impl MainNetwork for Vec<Network> {
 
     fn from_networks(networks: Vec<Network>) -> Self {
         networks
+    }
+
+    fn all(&self) -> &[Network] {
+        self
     }
 }
 

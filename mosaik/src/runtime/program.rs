@@ -2,12 +2,16 @@
 
 use std::path::PathBuf;
 
-use crate::{discovery::Label, id::Tag};
+use crate::{
+    discovery::{Label, Roles},
+    id::Tag,
+};
 
 /// A program that is a node, as its attribute describes it.
 #[derive(Debug)]
 pub struct Program {
     pub(super) network: &'static str,
+    pub(super) roles: Roles,
     pub(super) tags: Vec<Tag>,
     pub(super) labels: Vec<Label>,
     pub(super) worker_threads: Option<usize>,
@@ -22,6 +26,7 @@ impl Program {
     pub fn new(network: &'static str) -> Self {
         Self {
             network,
+            roles: Roles::default(),
             tags: Vec::new(),
             labels: Vec::new(),
             worker_threads: None,

@@ -1,12 +1,20 @@
 //! The signals that end a program.
 
-use std::io;
+use std::{io, sync::LazyLock};
 
 use tokio::select;
 #[cfg(unix)]
 use tokio::signal::unix::{Signal, SignalKind, signal};
 #[cfg(windows)]
 use tokio::signal::windows::{CtrlBreak, CtrlC, ctrl_break, ctrl_c};
+use tokio_util::sync::CancellationToken;
+
+static STOP_REQUESTED: LazyLock<CancellationToken> = LazyLock::new(CancellationToken::new);
+
+/// Has the effect of a first signal, and never that of a second.
+pub(super) fn request_stop() {
+    STOP_REQUESTED.cancel();
+}
 
 /// Receives Ctrl-C and SIGTERM (Ctrl-Break on Windows) from the moment it is created.
 pub(super) struct Signals {
@@ -52,6 +60,7 @@ impl Signals {
             select! {
                 _ = self.interrupt.recv() => {}
                 _ = self.terminate.recv() => {}
+                () = STOP_REQUESTED.cancelled(), if self.received == 0 => {}
             }
             self.received += 1;
         }

@@ -31,7 +31,11 @@ const SUPERSEDED: u8 = 3;
 
 /// An error that prevents a program's body from starting or continuing.
 #[derive(Debug, thiserror::Error)]
-enum StartError {
+pub(super) enum StartError {
+    /// Also the help and the version.
+    #[error(transparent)]
+    Arguments(#[from] clap::Error),
+
     #[error(transparent)]
     Settings(#[from] SettingsError),
 
@@ -48,13 +52,35 @@ enum StartError {
     #[error("the console is not served; see --console in --help")]
     Console(#[from] crate::console::ConsoleError),
 
+    #[error("the local cluster could not be started")]
+    Cluster(#[source] io::Error),
+
     #[error("the node has stopped")]
     Stopped(#[source] NetworkError),
 }
 
+/// Prints the error.
+impl<R> From<StartError> for Outcome<R> {
+    fn from(error: StartError) -> Self {
+        if let StartError::Arguments(error) = error {
+            // Help and version go to standard output, usage errors to standard error. A failed
+            // write cannot be reported anywhere.
+            let _ = error.print();
+            return Self::stopped(u8::try_from(error.exit_code()).unwrap_or(2).into());
+        }
+
+        eprintln!("{}", ErrorChain(&error));
+        Self::stopped(match error {
+            StartError::Stopped(NetworkError::Superseded) => SUPERSEDED.into(),
+            _ => ExitCode::FAILURE,
+        })
+    }
+}
+
 // The arguments of a program without any of its own. A doc comment would stand in its `--help`.
-#[derive(clap::Parser)]
-struct NoArgs {}
+#[derive(clap::Parser, Debug)]
+#[expect(missing_docs)]
+pub struct NoArgs {}
 
 /// Runs a body that takes nothing; [`Network::current`] gives it the network.
 pub fn run<Fut: Future>(program: Program, body: impl FnOnce() -> Fut) -> Outcome<Fut::Output> {
@@ -74,29 +100,16 @@ pub fn run_with_args<N: MainNetwork, A: MainArgs, Fut: Future>(
     program: Program,
     body: impl FnOnce(N, A) -> Fut,
 ) -> Outcome<Fut::Output> {
-    let read = flags::parse(A::command(), N::NETWORKS, env::args_os())
-        .and_then(|(flags, matches)| Ok((flags, A::from_matches(&matches)?)));
-    let (flags, args) = match read {
-        Ok(read) => read,
-        Err(error) => {
-            // Help and version go to standard output, usage errors to standard error. A failed
-            // write cannot be reported anywhere.
-            let _ = error.print();
-            return Outcome::stopped(u8::try_from(error.exit_code()).unwrap_or(2).into());
-        }
+    let parse = || -> Result<(MosaikFlags, A), StartError> {
+        let (flags, matches) =
+            flags::parse(A::command(), N::NETWORKS, &program.roles, env::args_os())?;
+        Ok((flags, A::from_matches(&matches)?))
     };
 
     let unknown = unknown_variables(&A::command(), env::vars_os());
-    match start(&program, flags, &unknown, |network| body(network, args)) {
-        Ok(outcome) => outcome,
-        Err(error) => {
-            eprintln!("{}", ErrorChain(&error));
-            Outcome::stopped(match error {
-                StartError::Stopped(NetworkError::Superseded) => SUPERSEDED.into(),
-                _ => ExitCode::FAILURE,
-            })
-        }
-    }
+    parse()
+        .and_then(|(flags, args)| start(&program, flags, &unknown, |network| body(network, args)))
+        .unwrap_or_else(Outcome::from)
 }
 
 fn start<N: MainNetwork, Fut: Future>(
@@ -105,14 +118,25 @@ fn start<N: MainNetwork, Fut: Future>(
     warnings: &[String],
     body: impl FnOnce(N) -> Fut,
 ) -> Result<Outcome<Fut::Output>, StartError> {
-    let settings = ProgramSettings::resolve(program, flags, N::NETWORKS, |name| env::var_os(name))?;
+    let mut settings =
+        ProgramSettings::resolve(program, flags, N::NETWORKS, |name| env::var_os(name))?;
+    settings.warnings.splice(..0, warnings.iter().cloned());
+    block_on(program, settings, |settings| serve(settings, body))
+}
+
+/// Starts logging and the runtime, and runs a future there to its end.
+pub(super) fn block_on<T, Fut: Future<Output = Result<T, StartError>>>(
+    program: &Program,
+    settings: ProgramSettings,
+    run: impl FnOnce(ProgramSettings) -> Fut,
+) -> Result<T, StartError> {
     logging::start(&settings.log);
-    for warning in warnings.iter().chain(&settings.warnings) {
+    for warning in &settings.warnings {
         tracing::warn!("{warning}");
     }
 
     let runtime = build(program).map_err(StartError::Runtime)?;
-    let outcome = runtime.block_on(serve(settings, body));
+    let outcome = runtime.block_on(run(settings));
     runtime.shutdown_timeout(BLOCKED_WITHIN);
     outcome
 }
@@ -129,7 +153,7 @@ fn build(program: &Program) -> io::Result<Runtime> {
 }
 
 /// Runs the body until it ends, or until the nodes have drained after a signal. Then leaves all networks.
-async fn serve<N: MainNetwork, Fut: Future>(
+pub(super) async fn serve<N: MainNetwork, Fut: Future>(
     settings: ProgramSettings,
     body: impl FnOnce(N) -> Fut,
 ) -> Result<Outcome<Fut::Output>, StartError> {

@@ -28,7 +28,7 @@ enum Action {
 }
 
 fn parse_as<A: Parser>(line: &str) -> Result<(MosaikFlags, A), clap::Error> {
-    let (flags, matches) = parse(A::command(), NetworkCount::One, argv(line))?;
+    let (flags, matches) = parse(A::command(), NetworkCount::One, &Roles::default(), argv(line))?;
     Ok((flags, A::from_arg_matches(&matches)?))
 }
 
@@ -108,7 +108,8 @@ fn per_network_flags_repeat_only_with_several_networks() {
         let line = format!("app {flag} a {flag} b");
         let error = parse_as::<Plain>(&line).unwrap_err().to_string();
         assert!(error.contains("cannot be used multiple times"), "{error}");
-        let (flags, _) = parse(Plain::command(), NetworkCount::Several, argv(&line)).unwrap();
+        let (flags, _) =
+            parse(Plain::command(), NetworkCount::Several, &Roles::default(), argv(&line)).unwrap();
         let given =
             [flags.network.len(), flags.network_secret_file.len(), flags.secret_key_file.len()];
         assert_eq!(given.into_iter().sum::<usize>(), 2, "{flag}");
@@ -117,8 +118,11 @@ fn per_network_flags_repeat_only_with_several_networks() {
 
 #[test]
 fn help_explains_flags_for_several_networks() {
-    let help =
-        |networks| parse(Plain::command(), networks, argv("app --help")).unwrap_err().to_string();
+    let help = |networks| {
+        parse(Plain::command(), networks, &Roles::default(), argv("app --help"))
+            .unwrap_err()
+            .to_string()
+    };
     let (one, several) = (help(NetworkCount::One), help(NetworkCount::Several));
     assert!(one.contains("Name of the network to join [env: MOSAIK_NETWORK]"), "{one}");
     assert!(several.contains("Name of a network to join; may be repeated"), "{several}");
@@ -132,7 +136,52 @@ fn flag_of_a_subcommand_wins_too() {
     let own = Command::new("serve").arg(clap::Arg::new("storage").long("storage"));
     let line = "app serve --storage s3 --mosaik-storage Disk".split(' ').map(OsString::from);
     let (flags, matches) =
-        parse(Command::new("app").subcommand(own), NetworkCount::One, line).unwrap();
+        parse(Command::new("app").subcommand(own), NetworkCount::One, &Roles::default(), line)
+            .unwrap();
     assert_eq!(flags.storage, Some(Storage::Disk));
     assert_eq!(matches.subcommand().unwrap().1.get_one::<String>("storage").unwrap(), "s3");
+}
+
+/// Returns the flags of mosaik that a help text lists.
+fn listed_flags(roles: &Roles, line: &str) -> Vec<String> {
+    let help =
+        parse(Plain::command(), NetworkCount::One, roles, argv(line)).unwrap_err().to_string();
+    let ours = help.split_once("--version").unwrap().1;
+    let lines = ours.lines().filter(|line| line.starts_with("      --") || line.starts_with("  -"));
+    let flags = lines.filter_map(|line| line.split_once("--")?.1.split([' ', '[', '.']).next());
+    flags.map(str::to_owned).collect()
+}
+
+#[test]
+fn short_help_shows_six_flags() {
+    let plain = ["network", "offline", "network-secret-file", "bootstrap", "data-dir", "verbose"];
+    assert_eq!(listed_flags(&Roles::default(), "app -h"), plain);
+
+    let with_roles =
+        ["role", "local-cluster", "network", "network-secret-file", "bootstrap", "data-dir"];
+    assert_eq!(listed_flags(&Roles::new([("api", 1)]).unwrap(), "app -h"), with_roles);
+}
+
+#[test]
+fn long_help_shows_all_flags_and_at_most_six_under_a_heading() {
+    let command = merge(Command::new("app"), NetworkCount::One, &Roles::default());
+    let headings = Vec::from_iter(command.get_arguments().map(clap::Arg::get_help_heading));
+    assert_eq!(listed_flags(&Roles::default(), "app --help").len(), headings.len());
+
+    for heading in &headings {
+        assert!(headings.iter().filter(|other| *other == heading).count() <= 6, "{heading:?}");
+    }
+}
+
+#[test]
+fn only_a_program_with_roles_has_their_flags() {
+    for flag in ["--role api", "--local-cluster"] {
+        let line = format!("app {flag}");
+        let error = parse_as::<Plain>(&line).unwrap_err().to_string();
+        assert!(error.contains("unexpected argument"), "{error}");
+
+        let roles = Roles::new([("api", 1)]).unwrap();
+        let (flags, _) = parse(Plain::command(), NetworkCount::One, &roles, argv(&line)).unwrap();
+        assert_ne!(flags.roles, RoleFlags::default());
+    }
 }

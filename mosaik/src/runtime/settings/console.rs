@@ -15,9 +15,10 @@ use crate::{
     system::text,
 };
 
-/// Returns `None` if no console is wanted.
+/// Returns `None` if no console is wanted. `is_default` is true if it is served unless it is turned off.
 pub(super) fn resolve<F: Fn(&str) -> Option<OsString>>(
     flags: ConsoleFlags,
+    is_default: bool,
     env: &Env<F>,
 ) -> Result<Option<Config>, SettingsError> {
     let address = match flags.console {
@@ -25,6 +26,7 @@ pub(super) fn resolve<F: Fn(&str) -> Option<OsString>>(
         None => env.value("MOSAIK_CONSOLE", "socket address, `true` or `false`", parsed)?,
     };
     let address = match address {
+        None if is_default => None,
         None | Some(ConsoleAddress::Off) => return Ok(None),
         Some(ConsoleAddress::Default) => None,
         Some(ConsoleAddress::At(address)) => Some(address),

@@ -145,7 +145,7 @@ impl<F: Fn(&str) -> Option<OsString>> Env<F> {
     }
 }
 
-fn parts(list: &str) -> impl Iterator<Item = &str> {
+pub(super) fn parts(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|part| !part.is_empty())
 }
 

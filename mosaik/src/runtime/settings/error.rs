@@ -2,7 +2,7 @@
 
 use std::{io, net::SocketAddr, path::PathBuf};
 
-use crate::network::NetworkError;
+use crate::network::{NetworkError, RoleError};
 
 /// A setting that cannot be understood or contradicts another one. Nothing was started.
 #[derive(Debug, thiserror::Error)]
@@ -24,6 +24,16 @@ pub(crate) enum SettingsError {
 
     #[error(transparent)]
     SecretKey(NetworkError),
+
+    #[error(transparent)]
+    Role(#[from] RoleError),
+
+    #[error(
+        "this node needs a role: name one of {} with --role or MOSAIK_ROLE, or start all on this \
+         machine with --local-cluster",
+        declared.join(", ")
+    )]
+    NoRole { declared: Vec<String> },
 
     #[error("the network `{name}` is named twice")]
     SameNetwork { name: String },

@@ -6,6 +6,7 @@ mod env;
 mod error;
 mod folders;
 mod networks;
+mod roles;
 #[cfg(test)]
 mod tests;
 mod unknown;
@@ -22,7 +23,7 @@ use self::{
 };
 pub(super) use self::{error::SettingsError, folders::Folder, unknown::unknown_variables};
 use super::{
-    flags::MosaikFlags,
+    flags::{ClusterMode, MosaikFlags},
     logging,
     parameters::NetworkCount,
     program::Program,
@@ -31,11 +32,12 @@ use super::{
 };
 use crate::{
     Network,
-    discovery::{self, Bootstrap, Label},
+    discovery::{self, Bootstrap, Label, Roles},
     groups::{self, Storage, Upgrade},
     id::Tag,
     lifecycle::Shutdown,
     network::{AddressServer, AddressServices, NetworkBuilder},
+    system::text,
     transport::RotatedKeys,
 };
 
@@ -43,14 +45,18 @@ use crate::{
 pub(crate) struct ProgramSettings {
     /// The per-network settings. There is at least one network.
     pub(crate) networks: Vec<NetworkSettings>,
+    pub(crate) roles: Roles,
+    pub(crate) cluster: ClusterMode,
+    /// The directory that holds the folders of all networks.
+    pub(crate) data_dir: Option<PathBuf>,
     pub(crate) bootstrap: Vec<Bootstrap>,
     pub(crate) tags: Vec<Tag>,
     pub(crate) labels: Vec<Label>,
     pub(crate) offline: bool,
-    storage: Storage,
+    pub(crate) storage: Storage,
     upgrade: Upgrade,
     build_id: Option<String>,
-    awaited_restores: Vec<String>,
+    pub(crate) awaited_restores: Vec<String>,
     rotated_secrets: Option<RotatedKeys>,
     rotated_keys: Vec<(String, RotatedKeys)>,
     pub(crate) relays: RelayMode,
@@ -65,8 +71,8 @@ pub(crate) struct ProgramSettings {
     #[cfg(feature = "prometheus")]
     pub(crate) prometheus_addr: Option<SocketAddr>,
     inspection: bool,
-    shutdown_timeout: Duration,
-    shutdown_delay: Duration,
+    pub(crate) shutdown_timeout: Duration,
+    pub(crate) shutdown_delay: Duration,
     #[cfg(feature = "console")]
     pub(crate) console: Option<crate::console::Config>,
     /// The log filter, in the syntax of tracing's `EnvFilter`.
@@ -84,7 +90,10 @@ impl ProgramSettings {
         env: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Self, SettingsError> {
         let env = Env::new(env, networks)?;
-        let networks = networks::resolve(program, &flags, &env)?;
+        let (roles, cluster) = roles::resolve(&program.roles, &flags.roles, &env)?;
+        let data_dir = flags.data_dir.as_deref().map(text::path).or(env.path("MOSAIK_DATA_DIR"));
+        let data_dir = data_dir.or(program.data_dir.clone());
+        let networks = networks::resolve(program, &flags, data_dir.clone(), &env)?;
 
         let tags = env.names(("--tag", &flags.tag), ("MOSAIK_TAG", true))?;
         let tags = tags.iter().map(|tag| Tag::from(tag.as_str()));
@@ -102,6 +111,9 @@ impl ProgramSettings {
 
         Ok(Self {
             networks,
+            roles,
+            cluster,
+            data_dir,
             awaited_restores: or_else(flags.await_restore, || {
                 env.list("MOSAIK_AWAIT_RESTORE", "name", parsed)
             })?,
@@ -113,7 +125,7 @@ impl ProgramSettings {
             rotated_keys: key_files
                 .into_iter()
                 .map(|(group, path)| Ok((group, read_keys(path)?)))
-                .collect::<Result<_, _>>()?,
+                .collect::<Result<_, SettingsError>>()?,
             bootstrap: or_else(flags.bootstrap, || env.list("MOSAIK_BOOTSTRAP", "node", parsed))?,
             tags: program.tags.iter().copied().chain(tags).collect(),
             labels: program.labels.iter().cloned().chain(labels).chain(domain).collect(),
@@ -189,7 +201,7 @@ impl ProgramSettings {
                     .unwrap_or(Shutdown::DEFAULT_LIMIT),
             },
             #[cfg(feature = "console")]
-            console: console::resolve(flags.console, &env)?,
+            console: console::resolve(flags.console, cluster != ClusterMode::Off, &env)?,
             log: log_filter(program, flags.verbose, &env)?,
             warnings: env.warnings.take(),
         })
@@ -209,6 +221,7 @@ impl ProgramSettings {
         let mut builder = Network::builder(network.name.as_str())
             .named(&network.name)
             .with_discovery(discovery)
+            .with_roles(self.roles.clone())
             .with_storage(self.storage)
             .with_groups(groups::Config::builder().with_upgrade(self.upgrade))
             .with_inspection(self.inspection)

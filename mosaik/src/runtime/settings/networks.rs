@@ -16,7 +16,6 @@ use crate::{
     id::NetworkId,
     network::{NetworkBuilder, read_key_file},
     runtime::{flags::MosaikFlags, parameters::NetworkCount, program::Program, values::address},
-    system::text,
 };
 
 /// A network to join, and the settings of the program's node in it.
@@ -36,6 +35,7 @@ pub(crate) struct NetworkSettings {
 pub(super) fn resolve<F: Fn(&str) -> Option<OsString>>(
     program: &Program,
     flags: &MosaikFlags,
+    data_dir: Option<PathBuf>,
     env: &Env<F>,
 ) -> Result<Vec<NetworkSettings>, SettingsError> {
     let mut names = env.names(
@@ -63,8 +63,7 @@ pub(super) fn resolve<F: Fn(&str) -> Option<OsString>>(
 
     assign_secrets(&mut networks, flags, env)?;
     assign_keys(&mut networks, flags, env)?;
-    let data_dir = flags.data_dir.as_deref().map(text::path).or(env.path("MOSAIK_DATA_DIR"));
-    if let Some(data_dir) = data_dir.or(program.data_dir.clone()) {
+    if let Some(data_dir) = data_dir {
         assign_folders(&mut networks, data_dir, env.networks)?;
     }
     Ok(networks)

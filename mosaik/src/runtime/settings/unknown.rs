@@ -12,10 +12,10 @@ const PREFIX: &str = "MOSAIK_";
 /// features are listed, since programs may share one environment.
 const KNOWN: &str = "ADDRESS_SERVER ADDRESS_SERVICES ADVERTISE AWAIT_RESTORE BIND BOOTSTRAP \
     BUILD_ID CONSOLE CONSOLE_HOST CONSOLE_TOKEN CONSOLE_TOKEN_FILE DATA_DIR DHT DHT_NODE \
-    EXACT_TEXT FAILURE_DOMAIN GROUP_KEY INSPECTION LABEL LOG MDNS NETWORK NETWORK_SECRET \
-    NETWORK_SECRET_FILE OFFLINE OPERATOR_KEY_FILE PROMETHEUS_ADDR RELAY ROTATED_KEYS \
-    ROTATED_SECRETS SECRET_KEY_FILE SEED SHARED_KEY_FILE SHUTDOWN_DELAY SHUTDOWN_TIMEOUT \
-    STORAGE TAG TICKET_FILE UPDATE_LOCK UPGRADE";
+    EXACT_TEXT FAILURE_DOMAIN GROUP_KEY INSPECTION LABEL LOCAL_CLUSTER LOG MDNS NETWORK \
+    NETWORK_SECRET NETWORK_SECRET_FILE OFFLINE OPERATOR_KEY_FILE PROMETHEUS_ADDR RELAY ROLE \
+    ROLE_INDEX ROTATED_KEYS ROTATED_SECRETS SECRET_KEY_FILE SEED SHARED_KEY_FILE SHUTDOWN_DELAY \
+    SHUTDOWN_TIMEOUT STORAGE TAG TICKET_FILE UPDATE_LOCK UPGRADE";
 
 /// Returns a warning for each of these variables that has mosaik's prefix, and is neither one of
 /// mosaik's nor one of the program's arguments.
@@ -44,7 +44,7 @@ fn misspelling(given: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::parameters::NetworkCount;
+    use crate::{discovery::Roles, runtime::parameters::NetworkCount};
 
     fn warnings<'a>(names: impl IntoIterator<Item = &'a str>) -> Vec<String> {
         let program = Command::new("app").arg(Arg::new("own").long("own").env("MOSAIK_OWN"));
@@ -62,7 +62,9 @@ mod tests {
 
     #[test]
     fn variables_in_the_help_are_known() {
-        let help = flags::merge(Command::new("app"), NetworkCount::One).render_help().to_string();
+        let roles = Roles::new([("api", 1)]).unwrap();
+        let mut command = flags::merge(Command::new("app"), NetworkCount::One, &roles);
+        let help = command.render_long_help().to_string();
         let words = help.split(|letter: char| !letter.is_ascii_uppercase() && letter != '_');
         assert!(words.clone().filter(|word| word.starts_with(PREFIX)).count() > 15);
         assert_eq!(warnings(words), [""; 0]);
