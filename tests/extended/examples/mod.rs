@@ -12,5 +12,6 @@ mod ledger;
 mod members_only;
 mod orderbook;
 mod rate_limiter;
+mod rollup;
 mod traced;
 mod upgrade;

@@ -1,0 +1,139 @@
+//! The HTTP API of the ingress and of the replicas, and made-up transactions.
+//!
+//! ```sh
+//! curl localhost:8100/txs --json '[{"from": "ada", "to": "ben", "amount": 5, "nonce": 0}]'
+//! curl localhost:8200/accounts/ada
+//! curl localhost:8200/blocks/0
+//! ```
+
+use std::time::Duration;
+
+use anyhow::Context;
+use axum::{
+    Json, Router,
+    extract::{Path, State},
+    http::StatusCode,
+    routing::{get, post},
+};
+use mosaik::{
+    Network, clap,
+    groups::GroupReaderOf,
+    pipelines::Pipeline,
+    primitives::ShortFmtExt,
+    web::{self, Problem},
+};
+use tokio::{
+    net::TcpListener,
+    time::{MissedTickBehavior, interval},
+};
+
+use crate::chain::{Chain, Height, Invalid, Tx};
+
+/// A replica that has not been current for this long answers with 503, so its balancer drops it.
+const MAX_STALENESS: Duration = Duration::from_secs(5);
+/// The distance between the ports of the ingress and those of the replicas.
+const REPLICA_PORTS: u16 = 100;
+
+type Transactions = Pipeline<Tx, Result<Height, Invalid>>;
+type Replica = State<GroupReaderOf<Chain>>;
+
+/// A rollup: transactions pass from an ingress through validators to sequencers, and replicas answer
+/// queries
+#[derive(clap::Parser)]
+pub struct Args {
+    /// HTTP port of the first ingress; that of the first replica is 100 higher. 0 takes free ports
+    #[arg(long, default_value_t = 8100)]
+    port: u16,
+
+    /// Transactions a second that each ingress makes up
+    #[arg(long, default_value_t = 20)]
+    rate: u16,
+}
+
+pub async fn take_transactions(
+    network: &Network,
+    txs: Transactions,
+    args: &Args,
+) -> anyhow::Result<()> {
+    if args.rate > 0 {
+        tokio::spawn(make_up(txs.clone(), args.rate));
+    }
+
+    let routes = Router::new().route("/txs", post(submit)).with_state(txs);
+    serve(network, routes, args.port, 0).await
+}
+
+/// Submits transactions in order. Returns the block of each, or the reason why it has none.
+async fn submit(
+    txs: State<Transactions>,
+    Json(batch): Json<Vec<Tx>>,
+) -> Json<Vec<Result<Height, String>>> {
+    let mut receipts = Vec::new();
+    for tx in batch {
+        receipts.push(txs.submit(tx).await);
+    }
+
+    let mut outcomes = Vec::new();
+    for receipt in receipts {
+        let outcome = async { anyhow::Ok(receipt?.await?) };
+        outcomes.push(match outcome.await {
+            Ok(Ok(height)) => Ok(height),
+            Ok(Err(Invalid(reason))) => Err(reason),
+            Err(error) => Err(error.to_string()),
+        });
+    }
+    Json(outcomes)
+}
+
+/// Submits transactions from a new account, until the node stops.
+async fn make_up(txs: Transactions, rate: u16) {
+    let mut ticks = interval(Duration::from_secs(1) / u32::from(rate));
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
+    let from = format!("demo-{}", mosaik::UniqueId::random().short());
+    for nonce in 0.. {
+        ticks.tick().await;
+        let tx = Tx { from: from.clone(), to: "ben".into(), amount: 1 + nonce % 100, nonce };
+        if txs.submit(tx).await.is_err() {
+            return;
+        }
+    }
+}
+
+pub async fn answer_queries(
+    network: &Network,
+    chain: GroupReaderOf<Chain>,
+    args: &Args,
+) -> anyhow::Result<()> {
+    let newest = async |chain: Replica, Path(account)| read(&chain, |state| state.newest(account));
+    let block = async |chain: Replica, Path(height)| read(&chain, |state| state.block(height));
+    let routes = Router::new()
+        .route("/accounts/{account}", get(newest))
+        .route("/blocks/{height}", get(block))
+        .route("/current", get(async |chain: Replica| read(&chain, |_| true)));
+
+    serve(network, routes.with_state(chain), args.port, REPLICA_PORTS).await
+}
+
+/// Reads the replica's own copy, without a message to another node.
+fn read<T>(chain: &Replica, view: impl FnOnce(&Chain) -> T) -> Result<Json<T>, Problem> {
+    if chain.staleness() > MAX_STALENESS {
+        return Err(Problem::new(StatusCode::SERVICE_UNAVAILABLE, "This replica is not current."));
+    }
+
+    Ok(Json(chain.read(view)?))
+}
+
+/// Serves on the port of this node within its role, until the node stops.
+async fn serve(network: &Network, routes: Router, first: u16, offset: u16) -> anyhow::Result<()> {
+    let port = match first {
+        0 => 0,
+        _ => first.saturating_add(offset).saturating_add(network.roles().index()),
+    };
+    let listener = TcpListener::bind(("127.0.0.1", port)).await;
+    let listener = listener.with_context(|| format!("port {port} is not free; choose a --port"))?;
+
+    println!("listening at http://{}", listener.local_addr()?);
+    web::serve(network, listener, routes.merge(web::health_routes(network))).await;
+    Ok(())
+}
