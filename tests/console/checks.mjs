@@ -51,6 +51,11 @@ const GROUP = {
 	results: {},
 };
 
+const peerWith = (id, roles) => ({
+	...{ id, roles, is_local: false, addresses: [], labels: {}, tags: [], started_ms: 0, rtt_ms: null },
+	...{ has_reported: true, problem: null, is_silent: false, unready: [] },
+});
+
 /** Opens a page that gets these sections in place of the node's. */
 async function openWith(browser, fixture, given) {
 	const opened = await openConsole(browser, fixture.url, DESKTOP);
@@ -110,6 +115,46 @@ export const checks = {
 		await show(page, "pipelines");
 		await rows(page).filter({ hasText: /admit.*check → chain.*stalled a retry of check: <b>down<.b>7/ }).waitFor();
 		await rows(page).filter({ hasText: /idle.*no handler check/ }).waitFor();
+		await close();
+	},
+
+	async "only a network with roles has the flow view, which draws cycles and warns of missing nodes"({ page: plain, browser, fixture }) {
+		assert.equal(await plain.locator('#tabs a[href="#flow"]').count(), 0);
+
+		const [api, both, bare] = ["ab", "cd", "ef"].map((byte) => byte.repeat(32));
+		const peers = [peerWith(api, ["api"]), peerWith(both, ["store", MARKUP_NAME]), peerWith(bare, [])];
+		const roles = [
+			{ name: "api", wanted: 2, nodes: [api], ready: [api] },
+			{ name: "store", wanted: 1, nodes: [both], ready: [both] },
+			{ name: MARKUP_NAME, wanted: 0, nodes: [both], ready: [both] },
+			{ name: "mailer", wanted: 1, nodes: [], ready: [] },
+			{ name: "auditor", wanted: 0, nodes: [], ready: [] },
+		];
+		const mixed = `store+${MARKUP_NAME}`;
+		const flows = [
+			{ from: mixed, to: "api", kind: "outbox", name: "shop", rate: null },
+			{ from: "api", to: mixed, kind: "client", name: "shop", rate: 2 },
+			{ from: "api", to: "api", kind: "call", name: MARKUP_NAME, rate: 0 },
+			...["a", "b", "c", "d"].map((name) => ({ from: "no role", to: "api", kind: "stream", name, rate: 10 })),
+		];
+		const { page, problems, close } = await openWith(browser, fixture, { peers, roles, flows });
+		await page.locator(".flow", { hasText: /4 flows.*40\.0\/s/ }).waitFor();
+		assert.deepEqual(await page.locator(".role > b").allTextContents(), ["api", "mailer", "no role", mixed]);
+		assert.deepEqual(await page.locator(".role .badge.warning, .role .badge.bad").allTextContents(), ["1 of 2 ready", "0 of 1 ready"]);
+		await page.locator("#panel .problem", { hasText: "Role mailer" }).waitFor();
+		assert.equal(await rows(page).count(), flows.length);
+		await assertNoMarkup(page);
+
+		const left = async (id) => (await peerLink(page, ".role", id).boundingBox()).x;
+		assert.ok((await left(bare)) < (await left(api)) && (await left(api)) < (await left(both)), "the flow runs from left to right");
+		await tabTo(page, peerLink(page, ".role", both));
+		await page.keyboard.press("Enter");
+		await page.locator("#panel li", { hasText: MARKUP_NAME }).waitFor();
+
+		await page.setViewportSize(PHONE.viewport);
+		await until(page, "the flow runs downwards", async () => (await page.locator(".graph").boundingBox()).width < 2 * PHONE.viewport.width);
+		await assertNoOverflow(page, "flow");
+		assert.deepEqual(problems, []);
 		await close();
 	},
 

@@ -114,7 +114,7 @@ export async function openConsole(browser, url, options) {
 	page.on("requestfinished", (request) => feeds.delete(request));
 	page.on("requestfailed", (request) => feeds.delete(request));
 	await page.goto(url);
-	await page.locator("[data-view=topology]").waitFor();
+	await page.locator("[data-view]").waitFor();
 	return { page, problems, feeds, close: () => context.close() };
 }
 

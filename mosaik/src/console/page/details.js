@@ -87,6 +87,7 @@ function peerDetails(peer) {
 		peer.problem !== null && problem(peer.problem),
 		peer.unready.length > 0 && problem(`Not ready: ${peer.unready.join("; ")}`),
 		facts([["Uptime", age(peer.started_ms)], ["Round trip", latency(peer.rtt_ms)]]),
+		lines("Roles", peer.roles),
 		roles.length > 0 &&
 			section("Takes part in", table("Roles", roles, ({ kind, id }) => kind + id, [
 				{ title: "Name", cell: ({ kind, id, name }) => link(kind, id, name) },

@@ -4,7 +4,7 @@ import { h } from "./dom.js";
 import { latency, nameOf, rate, shortId } from "./format.js";
 import { CARD_LIMIT, layOut } from "./layout.js";
 import { isSelected, route } from "./route.js";
-import { peerName, rolesOf, store } from "./store.js";
+import { peerName, roleNames, rolesOf, store } from "./store.js";
 import { icon, peerBadges, roleLabel, selects } from "./widgets.js";
 
 /** @import { Box, Layout } from "./layout.js" */
@@ -95,8 +95,11 @@ function drawnFlows() {
 	);
 }
 
-/** @param {Box} box */
-function position({ x, y, width, height }) {
+/**
+ * Returns the attributes that place an element in a drawing.
+ * @param {Box} box
+ */
+export function position({ x, y, width, height }) {
 	return {
 		"--x": `${Math.round(x - width / 2)}px`,
 		"--y": `${Math.round(y - height / 2)}px`,
@@ -132,7 +135,9 @@ function card(peer, roles, box) {
 		h(
 			"div",
 			{ class: "subtitle" },
-			h("code", {}, peer.labels.name ? shortId(peer.id) : peer.addresses[0]),
+			peer.roles.length > 0
+				? h("b", {}, roleNames(peer))
+				: h("code", {}, peer.labels.name ? shortId(peer.id) : peer.addresses[0]),
 			peer.rtt_ms !== null && h("span", {}, latency(peer.rtt_ms)),
 		),
 		rows.length > 0 && h("ul", {}, rows),

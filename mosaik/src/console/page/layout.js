@@ -132,8 +132,11 @@ function curve(edge, edges, cards) {
 	}).filter((point) => !covers(a, point) && !covers(b, point));
 }
 
-/** @param {Point[]} points */
-function arrowhead(points) {
+/**
+ * Returns the corners of the arrowhead at the end of a line.
+ * @param {Point[]} points
+ */
+export function arrowhead(points) {
 	const [before, tip] = points.slice(-2);
 	const angle = Math.atan2(tip.y - before.y, tip.x - before.x);
 	const wings = [angle - 0.42, angle + 0.42].map((a) => ({ x: tip.x - 11 * Math.cos(a), y: tip.y - 11 * Math.sin(a) }));

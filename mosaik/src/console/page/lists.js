@@ -3,7 +3,7 @@
 import { h } from "./dom.js";
 import { UNKNOWN, age, bytesRate, integer, largest, latency, nameOf, rate, shortId, sum } from "./format.js";
 import { search } from "./route.js";
-import { peerName, rolesOf, store } from "./store.js";
+import { peerName, roleNames, rolesOf, store } from "./store.js";
 import {
 	badge, errorCount, errorsOf, eventList, groupLeader, groupState, groupVersion, link, nothing, paged, peerBadges,
 	peerLink, sparkline, stateName, table, tolerance,
@@ -40,13 +40,17 @@ export function catalogView() {
 		...labelsOf(peer),
 		...peer.addresses,
 		...peer.tags,
+		store.roles.length > 0 ? roleNames(peer) : "",
 		...rolesOf(peer.id).flatMap(({ name, role }) => [name, role]),
 		peer.problem === null ? "" : `no report ${peer.problem}`,
 		peer.unready.length > 0 ? "not ready" : "",
 	]);
 	const labels = (/** @type {Peer} */ peer) => labelsOf(peer).filter((label) => !label.startsWith("name="));
+	/** @type {Column<Peer>[]} */
+	const roles = store.roles.length > 0 ? [{ title: "Roles", cell: roleNames }] : [];
 	return list("peers", peers, [
 		{ title: "Peer", style: "wide", cell: (peer) => [link("peer", peer.id, peerName(peer.id)), ...peerBadges(peer)] },
+		...roles,
 		{ title: "Id", style: "id", cell: (peer) => shortId(peer.id) },
 		{ title: "Address", style: "minor mono", cell: (peer) => peer.addresses[0] ?? UNKNOWN },
 		{ title: "Labels", style: "extra muted", cell: (peer) => labels(peer).join(", ") || UNKNOWN },

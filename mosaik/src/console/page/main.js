@@ -3,12 +3,13 @@
 import { details, feedUrl } from "./details.js";
 import { byId, h, render } from "./dom.js";
 import { feed, follow } from "./feeds.js";
+import { flowView } from "./flow.js";
 import { integer, shortId } from "./format.js";
 import {
 	catalogView, collections, collectionsView, eventsView, functionsView, groupsView, pipelinesView, streamsView,
 } from "./lists.js";
 import { linkTo, readRoute, route, setQuery } from "./route.js";
-import { connect, peerName, store } from "./store.js";
+import { connect, peerName, shownRoles, store } from "./store.js";
 import { startTheme } from "./theme.js";
 import { summary, topologyView } from "./topology.js";
 import { note, showMore } from "./widgets.js";
@@ -20,6 +21,7 @@ import { note, showMore } from "./widgets.js";
  * @type {Record<string, {title: string, draw: (width: number) => Child[], items?: () => unknown[], hint?: string}>}
  */
 const VIEWS = {
+	flow: { title: "Flow", draw: flowView },
 	topology: { title: "Topology", draw: topologyView },
 	catalog: { title: "Catalog", draw: catalogView, items: () => store.peers, hint: "name, id, address, label or role" },
 	streams: { title: "Streams", draw: streamsView, items: () => store.streams, hint: "name or id" },
@@ -38,11 +40,18 @@ const panel = byId("panel");
 const searchBox = /** @type {HTMLInputElement} */ (byId("search"));
 
 let isScheduled = false;
+/** The first view when the route was last read. It changes when roles appear or vanish. */
+let firstView = "";
 /**
  * The link that gets the focus back when the panel closes.
  * @type {HTMLElement | null}
  */
 let opener = null;
+
+/** Returns the names of the views that this network has. The first is shown if the URL names none. */
+function viewNames() {
+	return Object.keys(VIEWS).filter((name) => name !== "flow" || shownRoles().length > 0);
+}
 
 /** Draws before the next frame, once for any number of changes. A hidden page has no frames. */
 function schedule() {
@@ -50,7 +59,8 @@ function schedule() {
 	isScheduled = true;
 	requestAnimationFrame(() => {
 		isScheduled = false;
-		draw();
+		if (viewNames()[0] === firstView) draw();
+		else navigate();
 	});
 }
 
@@ -58,10 +68,11 @@ function draw() {
 	follow(feedUrl(), schedule);
 	drawHeader();
 	if (!store.isLoaded) return render(view, [note("Waiting for the node's first report…")]);
-	const hasSummary = route.view === "topology" && !route.kind;
+	const isDrawing = route.view === "flow" || route.view === "topology";
+	const hasSummary = isDrawing && !route.kind;
 	panel.hidden = !route.kind && !hasSummary;
 	panel.classList.toggle("selection", !hasSummary);
-	panel.classList.toggle("narrow", route.view === "topology");
+	panel.classList.toggle("narrow", isDrawing);
 	const content = VIEWS[route.view].draw(view.clientWidth);
 	render(view, [h("div", { key: route.view, "data-view": route.view }, content)]);
 	render(panel, [!panel.hidden && h("div", { key: route.kind + route.id }, hasSummary ? summary() : details())]);
@@ -79,14 +90,15 @@ function drawHeader() {
 		node.id && h("span", { title: node.network }, h("small", {}, "network"), network),
 		node.id && h("span", { title: node.id }, h("small", {}, "node"), peerName(node.id)),
 	]);
-	const tabs = Object.entries(VIEWS).map(([name, { title, items }]) =>
-		h(
+	const tabs = viewNames().map((name) => {
+		const { title, items } = VIEWS[name];
+		return h(
 			"a",
-			{ href: `#${name}`, "aria-current": name === route.view && "page" },
+			{ key: name, href: `#${name}`, "aria-current": name === route.view && "page" },
 			title,
 			isLoaded && items && h("small", {}, integer(items().length)),
-		),
-	);
+		);
+	});
 	render(byId("tabs"), tabs);
 }
 
@@ -94,7 +106,8 @@ function drawHeader() {
 function navigate() {
 	const before = { ...route };
 	const focused = document.activeElement;
-	readRoute(Object.keys(VIEWS));
+	readRoute(viewNames());
+	firstView = viewNames()[0];
 	const { title, hint } = VIEWS[route.view];
 	byId("heading").textContent = title;
 	searchBox.hidden = !hint;

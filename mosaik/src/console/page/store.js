@@ -4,7 +4,7 @@ import { compareText, nameOf, shortId } from "./format.js";
 
 /**
  * @typedef {{id: string, is_local: boolean, addresses: string[], labels: Record<string, string>,
- *   tags: string[], started_ms: number, rtt_ms: number | null, has_reported: boolean,
+ *   tags: string[], roles: string[], started_ms: number, rtt_ms: number | null, has_reported: boolean,
  *   problem: string | null, is_silent: boolean, unready: string[]}} Peer
  * @typedef {{peer: string, rate: number | null}} PeerRate
  * @typedef {{producer: string, consumer: string, rate: number | null,
@@ -32,10 +32,14 @@ import { compareText, nameOf, shortId } from "./format.js";
  *   is_stalled: boolean, unusable: string | null, submitted: number, retries: number, failed: number}} Pipeline
  * @typedef {{seq: number, time_ms: number, kind: string, text: string}} LogEvent
  * @typedef {{kind: "stream" | "group" | "function", id: string, name: string, role: string}} Role
+ * @typedef {{name: string, wanted: number, nodes: string[], ready: string[]}} DeclaredRole
+ * @typedef {{from: string, to: string, kind: string, name: string, rate: number | null, is_gone?: boolean}} RoleFlow
  */
 
 const LOG_LIMIT = 500;
 const HISTORY_LIMIT = 60;
+/** Stands for the nodes without a role at an end of a flow. */
+export const NO_ROLE = "no role";
 export const RECONNECT_MS = 2000;
 /** The node sends an event at least every 15 s. */
 export const SILENCE_MS = 35_000;
@@ -52,6 +56,9 @@ export const store = {
 	groups: /** @type {Group[]} */ ([]),
 	functions: /** @type {RemoteFunction[]} */ ([]),
 	pipelines: /** @type {Pipeline[]} */ ([]),
+	/** The roles that the program declares, in its order. */
+	roles: /** @type {DeclaredRole[]} */ ([]),
+	flows: /** @type {RoleFlow[]} */ ([]),
 	log: /** @type {LogEvent[]} */ ([]),
 	/** The latest rates of each stream, by its id. */
 	history: /** @type {Map<string, number[]>} */ (new Map()),
@@ -85,6 +92,16 @@ const receivers = {
 	},
 	pipelines(pipelines) {
 		store.pipelines = pipelines;
+	},
+	roles(roles) {
+		store.roles = roles;
+	},
+	flows(/** @type {RoleFlow[]} */ flows) {
+		// The flows of a role that has no ready node stay, so that the drawing shows where the flow is broken.
+		const current = new Set(flows.map(flowKey));
+		const down = new Set(shownRoles().filter(({ ready }) => ready.length === 0).map(({ name }) => name));
+		const gone = store.flows.filter((flow) => !current.has(flowKey(flow)) && (down.has(flow.from) || down.has(flow.to)));
+		store.flows = [...flows, ...gone.map((flow) => ({ ...flow, rate: null, is_gone: true }))];
 	},
 	functions(functions) {
 		store.functions = sortByName(functions);
@@ -140,6 +157,24 @@ export function connect(onChange) {
 /** @param {LogEvent} event */
 export function eventKey(event) {
 	return `${event.seq}@${event.time_ms}`;
+}
+
+/** @param {RoleFlow} flow */
+export function flowKey({ from, to, kind, name }) {
+	return JSON.stringify([from, to, kind, name]);
+}
+
+/** Returns the declared roles, without the optional ones that no node runs. */
+export function shownRoles() {
+	return store.roles.filter(({ wanted, nodes }) => wanted > 0 || nodes.length > 0);
+}
+
+/**
+ * Names the declared roles that a peer runs, as the end of a flow does.
+ * @param {Peer} peer
+ */
+export function roleNames({ roles }) {
+	return roles.join("+") || NO_ROLE;
 }
 
 /**

@@ -25,13 +25,14 @@ const SQUARE_LIMIT = 56;
 export function peerMark(id, shape, style = "") {
 	const peer = store.peersById.get(id);
 	const state = peer?.is_local ? "this node" : peer?.problem ? "no report" : "";
+	const notes = [...(peer?.roles ?? []), state, peer?.unready.length && "not ready"].filter(Boolean).join(", ");
 	return h(
 		"a",
 		{
 			key: id,
 			...selects("peer", id),
 			class: `${shape} ${style} ${peer?.is_local ? "local" : state && "bad"}`,
-			title: peerName(id) + (state && ` (${state})`),
+			title: peerName(id) + (notes && ` (${notes})`),
 			tabindex: shape === "square" && -1,
 		},
 		shape === "chip" && peerName(id),

@@ -1,14 +1,15 @@
-// The topology view, and the summary that stands beside it while nothing is selected.
+// The topology view, and the summary that stands beside it and the flow view while nothing is selected.
 
 import { h } from "./dom.js";
-import { bytesRate, integer, rate, sum } from "./format.js";
+import { bytesRate, compareText, integer, rate, sum } from "./format.js";
 import { graph } from "./graph.js";
 import { route } from "./route.js";
-import { rolesOf, store } from "./store.js";
+import { roleNames, rolesOf, shownRoles, store } from "./store.js";
 import { functionTile, groupTile, peerMark, streamTile } from "./tiles.js";
-import { eventList, isDown, note, paged } from "./widgets.js";
+import { eventList, isDown, note, paged, roleTone } from "./widgets.js";
 
 /** @import { Child } from "./dom.js" */
+/** @import { Peer } from "./store.js" */
 
 const TILE_WIDTH = 290;
 const TILE_ROWS = 2;
@@ -41,15 +42,18 @@ export function topologyView(width) {
 }
 
 /**
- * Draws every peer, by name while the names fit in a few rows.
+ * Draws every peer, by name while the names fit in a few rows, and under its roles if the network has any.
  * @param {number} width
  */
 function mosaic(width) {
 	const shape = store.peers.length <= Math.max(12, width / 16) ? "chip" : "square";
 	const hasHub = route.kind !== "" && route.kind !== "peer";
-	const marks = store.peers.map(({ id }) =>
-		peerMark(id, shape, hasHub && rolesOf(id).some((role) => role.id === route.id) ? "marked" : ""),
-	);
+	const mark = (/** @type {Peer} */ { id }) =>
+		peerMark(id, shape, hasHub && rolesOf(id).some((role) => role.id === route.id) ? "marked" : "");
+	const marks = [...new Set(store.peers.map(roleNames))].sort(compareText).flatMap((name) => [
+		store.roles.length > 0 && h("h3", { key: name }, name),
+		...store.peers.filter((peer) => roleNames(peer) === name).map(mark),
+	]);
 	/** @type {(style: string, text: string) => Child} */
 	const key = (style, text) => h("span", {}, h("i", { class: `square ${style}` }), text);
 	return h(
@@ -86,7 +90,15 @@ export function summary() {
 	const online = groups.filter((group) => group.status === "online").length;
 	/** @type {(name: string, value: string, isBad?: boolean) => Child} */
 	const figure = (name, value, isBad) => h("div", {}, h("dt", {}, name), h("dd", { class: isBad && "bad" }, value));
+	const short = shownRoles().filter(({ wanted, ready }) => ready.length < wanted);
 	return [
+		...short.map((role) =>
+			h(
+				"p",
+				{ key: role.name, class: roleTone(role) === "bad" ? "problem" : "caution" },
+				`Role ${role.name}: ${integer(role.ready.length)} of ${integer(role.wanted)} ready`,
+			),
+		),
 		h(
 			"dl",
 			{ key: "figures", class: "figures" },

@@ -7,7 +7,7 @@ import { eventKey, isBroken, peerName, store } from "./store.js";
 
 /** @import { Child } from "./dom.js" */
 /** @import { Kind } from "./route.js" */
-/** @import { Group, LogEvent, Peer, RemoteFunction, Version } from "./store.js" */
+/** @import { DeclaredRole, Group, LogEvent, Peer, RemoteFunction, Version } from "./store.js" */
 
 /**
  * A column of a table. `style` holds CSS classes: `number` aligns right,
@@ -88,6 +88,15 @@ export function badge(text, tone = "") {
 export function roleLabel(role) {
 	if (isBroken(role)) return badge(role, "bad");
 	return role === "leader" ? badge(role, "leader") : h("span", { class: "muted" }, role);
+}
+
+/**
+ * Returns the tone for a role: a warning if fewer nodes are ready than wanted, and bad if none is.
+ * @param {DeclaredRole} role
+ */
+export function roleTone({ wanted, ready }) {
+	if (ready.length === 0) return wanted > 0 ? "bad" : "";
+	return ready.length < wanted ? "warning" : "good";
 }
 
 /** @param {Peer} peer */
