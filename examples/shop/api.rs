@@ -23,6 +23,8 @@ pub async fn run(network: &Network, shop: ClientOf<Shop>, address: &str) -> anyh
         .layer(DefaultBodyLimit::max(1024));
 
     let listener = tokio::net::TcpListener::bind(address).await?;
+    network.discovery().add_labels([("http", listener.local_addr()?.to_string())])?;
+    println!("listening at http://{}/", listener.local_addr()?);
     web::serve(network, listener, routes.with_state(shop)).await;
     Ok(())
 }

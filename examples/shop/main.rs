@@ -1,35 +1,56 @@
 //! A ticket shop. The guide's tutorial builds it in steps.
 
 mod api;
+mod commands;
 mod demo;
 mod mailer;
 mod state;
 #[cfg(test)]
 mod tests;
 
-use mosaik::{Network, clap, groups::Connect, groups::GroupKey, primitives::json::Json};
+use mosaik::groups::{ClientOf, Connect, GroupKey};
+use mosaik::{Network, primitives::json::Json};
 
-#[derive(clap::Parser)]
-enum Role {
-    Server,
-    Open { seats: u32, price: rust_decimal::Decimal },
-    Api { address: String },
-    Mailer,
-    Demo,
+use commands::{Args, open};
+use demo::demo;
+
+#[mosaik::main(
+    "shop",
+    offline = true,
+    roles(api = 2, mailer, server = 3, open = 0, demo = 0),
+    default_env = Args::default_env
+)]
+async fn main(_: Network, _: Args) {}
+
+fn key() -> GroupKey {
+    GroupKey::from_secret("replace this secret")
 }
 
-#[mosaik::main("shop", offline = true)]
-async fn main(network: Network, role: Role) -> anyhow::Result<()> {
-    let key = GroupKey::from_secret("replace this secret");
-    let client = || state::Shop::client(&network, key);
-    match role {
-        Role::Server => {
-            let _member = state::Shop::join(&network, key);
-            std::future::pending().await
-        }
-        Role::Open { seats, price } => Ok(client().open(seats, Json(price)).await?),
-        Role::Api { address } => api::run(&network, client(), &address).await,
-        Role::Mailer => mailer::run(client()).await,
-        Role::Demo => demo::run(&network).await,
+fn client(network: &Network) -> ClientOf<state::Shop> {
+    state::Shop::client(network, key())
+}
+
+async fn add_seats(shop: &ClientOf<state::Shop>) -> anyhow::Result<()> {
+    shop.online().await;
+    Ok(shop.open(96, Json("19.90".parse()?)).await?)
+}
+
+async fn api(network: Network, args: Args) -> anyhow::Result<()> {
+    let shop = client(&network);
+    if let Some(address) = args.address() {
+        return api::run(&network, shop, &address).await;
     }
+    add_seats(&shop).await?;
+
+    let address = format!("127.0.0.1:{}", 8080 + network.roles().index());
+    api::run(&network, shop, &address).await
+}
+
+async fn mailer(network: Network) -> anyhow::Result<()> {
+    mailer::run(client(&network)).await
+}
+
+async fn server(network: Network) {
+    let _member = state::Shop::join(&network, key());
+    std::future::pending().await
 }

@@ -18,6 +18,7 @@ import { TIMEOUT_MS, findChromium, launchChromium, until, within } from "./harne
 
 const STREAMS = 5000;
 const MARKUP = `<img src=x onerror="alert(1)">`;
+const MAIL = "mailer-1 | mail ";
 const NAMES = ["Ada", "Bob", "Cy", "Zoë", "Eve"];
 
 const [folder, picture] = process.argv.slice(2);
@@ -27,7 +28,7 @@ if (!chromium) {
 	process.exit(77);
 }
 const cwd = await mkdtemp(join(tmpdir(), "shop-"));
-const env = { ...process.env, MOSAIK_NETWORK: crypto.randomUUID(), MOSAIK_OFFLINE: "true" };
+const env = { ...process.env, MOSAIK_NETWORK: crypto.randomUUID(), MOSAIK_OFFLINE: "true", MOSAIK_CONSOLE: "false" };
 
 /** @param {string} example */
 async function install(example) {
@@ -43,10 +44,11 @@ const leader = async () => /\((server-\d)\) +leader/.exec(await mosaik("groups")
 
 await install(picture ? "shop" : "shop-7");
 // With the usual limit on open files, which an API node must raise. It then has 5,130 event streams at most.
-const demo = spawn("sh", ["-c", "ulimit -Sn 1024 && ulimit -Hn 7600 && exec ./shop demo"], { cwd, env, detached: true, stdio: ["ignore", "pipe", "inherit"] });
+const demo = spawn("sh", ["-c", "ulimit -Sn 1024 && ulimit -Hn 7600 && exec ./shop demo"], { cwd, env, detached: true, stdio: ["ignore", "pipe", "pipe"] });
 /** @type {string[]} */
 const lines = [];
-createInterface({ input: demo.stdout }).on("line", (line) => lines.push(line));
+createInterface({ input: demo.stdout }).on("line", (line) => lines.push(line.replace(/ +\| /, " | ")));
+createInterface({ input: demo.stderr }).on("line", (line) => lines.push(line) && console.error(line));
 /** @type {(prefix: string) => string | undefined} */
 const printed = (prefix) => lines.findLast((line) => line.startsWith(prefix))?.slice(prefix.length);
 /** @type {(name: string) => number} */
@@ -117,14 +119,14 @@ try {
 	await buy();
 	await restart(await leader(), "SIGKILL");
 	await restart("api-1", "SIGKILL");
-	await restart("mailer", "SIGKILL");
+	await restart("mailer-1", "SIGKILL");
 	await install("shop");
 	for (const name of ["server-1", "server-2", "server-3", "api-2", "api-1"]) await restart(name, "SIGTERM");
 	await hold("Ada");
 	if (picture) await page.screenshot({ path: picture });
 	await pay();
 
-	const api = (await readFile(`/proc/${pid("api-1")}/cmdline`, "utf8")).split("\0")[2];
+	const api = new URL(printed("api-1 | listening at ")).host;
 	/** @returns {Promise<{text: string, isOpen: boolean}>} */
 	const openStream = async () => {
 		const [response] = await once(get(`http://${api}/seats`, { agent: false }), "response");
@@ -160,10 +162,10 @@ try {
 		orders.push(...next);
 	}
 	assert.deepEqual(orders, bought.map(({ buyer, ...order }) => order).sort((a, b) => a.seat - b.seat));
-	await until(page, "the last ticket is mailed", () => printed("mail ").includes(bought.at(-1).id));
+	await until(page, "the last ticket is mailed", () => printed(MAIL).includes(bought.at(-1).id));
 	// A mailer that was killed repeats mails, with their offsets.
-	const mails = new Set(lines.filter((line) => line.startsWith("mail ")));
-	assert.deepEqual([...mails].map((mail) => mail.split(" ")[3]), bought.map((order) => order.id));
+	const mails = new Set(lines.filter((line) => line.startsWith(MAIL)));
+	assert.deepEqual([...mails].map((mail) => mail.slice(MAIL.length).split(" ")[2]), bought.map((order) => order.id));
 	assert.deepEqual(problems, []);
 
 	process.kill(-demo.pid, "SIGINT");
@@ -172,5 +174,5 @@ try {
 } finally {
 	if (demo.exitCode === null && demo.signalCode === null) process.kill(-demo.pid, "SIGKILL");
 	await browser?.close();
-	await rm(cwd, { recursive: true });
+	await rm(cwd, { recursive: true, maxRetries: 10 });
 }

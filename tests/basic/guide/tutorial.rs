@@ -3,7 +3,7 @@
 use std::{
     fs,
     io::Write,
-    net::TcpListener,
+    net::{SocketAddr, TcpListener},
     path::Path,
     process::{Command, Stdio},
 };
@@ -82,44 +82,96 @@ fn build_steps(target: &Path) {
     assert!(build.status().unwrap().success());
 }
 
-/// `tests/console/shop.mjs` runs steps 7 and 8.
+/// `tests/console/shop.mjs` runs the demo of steps 7 and 8.
 #[tokio::test]
 #[ignore = "compiles six programs, on Unix"]
 async fn each_step_runs() {
-    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap();
-    build_steps(target);
-    // The steps of the servers, the client and the API node: the reader first restarts at step 4.
-    for (servers, client, api) in [(1, 2, 3), (4, 4, 4), (5, 5, 5)] {
-        let network = unique_name();
-        let role = |step: u8, role: &[&str]| {
-            let mut command = Command::new(target.join(format!("debug/examples/shop-{step}")));
-            Process::start(command.args(role).args(["--network", &network])).unwrap()
-        };
-        let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let _servers = [(); 3].map(|()| role(servers, &["server"]));
-        let _api = role(api, &["api", &address.to_string()]);
-        eventually(secs(30), "the API node is ready", || {
-            http_get(address, "/readyz").is_ok_and(|it| it.0 == 200)
-        })
-        .await;
-        let opened = role(client, &["open", "96", "19.90"]).end_within(secs(30)).unwrap();
-        assert!(opened.unwrap().success());
+    build_steps(target());
 
-        let post = |path: &str, key: u8, buyer: &str| {
-            let headers = format!("Idempotency-Key: {key}\r\nContent-Type: application/json\r\n");
-            let body = format!(r#"{{"seat": 7, "buyer": "{buyer}"}}"#);
-            http_request(address, &format!("POST {path}"), &headers, &body).unwrap()
+    // The steps of the servers and of the API node.
+    for (servers, api) in [(1, 3), (4, 4), (5, 5)] {
+        let network = unique_name();
+        let start = |step, args: &[&str]| Process::start(&mut shop(step, &network, args)).unwrap();
+        let _servers = if servers == 1 {
+            // Later clusters would take the ports 8080 and 8081.
+            let cluster = start(1, &["--local-cluster", "--console=false"]);
+            assert_succeeds(start(2, &["--role", "api"]));
+            vec![cluster]
+        } else {
+            Vec::from([(); 3].map(|()| start(servers, &["--role", "server"])))
         };
-        if api >= 4 {
-            assert_eq!(post("/holds", 0, "Ada").0, 200);
-            assert_eq!(post("/orders", 0, "Bob").0, 409);
-        }
-        let order = post("/orders", 1, "Ada");
-        assert!(order.1.contains("21.39250"), "{order:?}");
-        assert_eq!(post("/orders", 1, "Ada"), order);
-        assert_eq!(post("/orders", 2, "Ada").0, 409);
+
+        let address = free_address();
+        let mut command = shop(api, &network, &["--role", "api"]);
+        command.env("MOSAIK_ROLE_INDEX", (address.port() - 8080).to_string());
+        let _api = Process::start(&mut command).unwrap();
+        await_ready(address).await;
+
+        assert_sells_once(address, api);
         if api == 5 {
-            assert!(role(5, &["mailer"]).line_within(secs(30)).unwrap().ends_with("for \"Ada\""));
+            assert_mails(start(5, &["--role", "mailer"]));
         }
     }
+
+    subcommands_run_their_roles().await;
+}
+
+async fn subcommands_run_their_roles() {
+    let (network, address) = (unique_name(), free_address());
+    let start = |args: &[&str]| Process::start(&mut shop(7, &network, args)).unwrap();
+    let folders = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let paths = folders.each_ref().map(|folder| folder.path().to_str().unwrap());
+    let _servers = paths.map(|path| start(&["server", "--data-dir", path]));
+    let _api = start(&["api", &address.to_string()]);
+    await_ready(address).await;
+
+    assert_succeeds(start(&["open", "7", "19.90"]));
+    assert_sells_once(address, 7);
+    assert_eq!(post(address, "/orders", 3, 8, "Ada").0, 409, "only `open` adds seats");
+    assert_mails(start(&["mailer"]));
+}
+
+fn target() -> &'static Path {
+    Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap()
+}
+
+fn shop(step: u8, network: &str, args: &[&str]) -> Command {
+    let mut command = Command::new(target().join(format!("debug/examples/shop-{step}")));
+    command.args(args).args(["--network", network]);
+    command
+}
+
+fn free_address() -> SocketAddr {
+    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap()
+}
+
+async fn await_ready(api: SocketAddr) {
+    let is_ready = || http_get(api, "/readyz").is_ok_and(|response| response.0 == 200);
+    eventually(secs(30), "the API node is ready", is_ready).await;
+}
+
+fn post(api: SocketAddr, path: &str, key: u8, seat: u32, buyer: &str) -> (u16, String) {
+    let headers = format!("Idempotency-Key: {key}\r\nContent-Type: application/json\r\n");
+    let body = format!(r#"{{"seat": {seat}, "buyer": "{buyer}"}}"#);
+    http_request(api, &format!("POST {path}"), &headers, &body).unwrap()
+}
+
+fn assert_sells_once(api: SocketAddr, step: u8) {
+    if step >= 4 {
+        assert_eq!(post(api, "/holds", 0, 7, "Ada").0, 200);
+        assert_eq!(post(api, "/orders", 0, 7, "Bob").0, 409);
+    }
+
+    let order = post(api, "/orders", 1, 7, "Ada");
+    assert!(order.1.contains("21.39250"), "{order:?}");
+    assert_eq!(post(api, "/orders", 1, 7, "Ada"), order);
+    assert_eq!(post(api, "/orders", 2, 7, "Ada").0, 409);
+}
+
+fn assert_succeeds(mut process: Process) {
+    assert!(process.end_within(secs(30)).unwrap().unwrap().success());
+}
+
+fn assert_mails(mailer: Process) {
+    assert!(mailer.line_within(secs(30)).unwrap().ends_with("for \"Ada\""));
 }
