@@ -1,4 +1,4 @@
-//! Child processes.
+//! Starts and kills processes.
 
 use std::ffi::OsStr;
 
@@ -12,4 +12,12 @@ pub fn detached(program: impl AsRef<OsStr>) -> Command {
     #[cfg(windows)]
     command.creation_flags(0x200); // CREATE_NEW_PROCESS_GROUP
     command
+}
+
+/// Kills this process with SIGKILL, so that it cannot notify peers or clean up. Without signals, it
+/// exits at once.
+pub fn crash() -> ! {
+    #[cfg(unix)]
+    let _ = rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::KILL);
+    std::process::exit(1)
 }

@@ -1,4 +1,4 @@
-//! `--demo`: runs a market in child processes, kills the leading matcher, and audits the orders.
+//! `--demo`: kills the leading matcher of a local cluster, and audits the orders.
 
 use std::{
     fmt,
@@ -8,23 +8,51 @@ use std::{
 };
 
 use anyhow::Context;
-use mosaik::{Network, UniqueId, primitives::ShortFmtExt};
+use futures::StreamExt;
+use mosaik::Network;
 use tokio::time::timeout;
 
-use crate::{audit::Sums, auditor::Auditor, market::Market};
+use crate::{audit::Sums, auditor::Auditor};
 
+/// The numbers of nodes that the roles `match` and `crowd` want.
 const MATCHERS: usize = 3;
 const TRADERS: usize = 3;
 /// The most instructions per second of each trader.
-const RATE: &str = "100";
+pub const RATE: u32 = 100;
 /// The demo's base timeout, generous enough for a busy machine.
 const LIMIT: Duration = Duration::from_secs(90);
 /// The additional timeout per awaited trade.
 const LIMIT_PER_TRADE: Duration = Duration::from_millis(50);
 
+/// Names the matcher to kill, by its process id. The matcher kills itself, because an id that is read
+/// from the book could belong to another machine.
+#[mosaik::stream(
+    "examples.orderbook.kill",
+    retain = 1,
+    producer(online_when = |consumers| consumers.minimum_of(0)),
+)]
+#[derive(Debug, Clone)]
+struct Kill(u32);
+
+/// Kills this process when the demo names it. Returns when the network ends.
+pub async fn await_kill(network: &Network) {
+    let mut kills = Kill::consumer(network);
+    while let Some(Kill(process)) = kills.next().await {
+        if process == std::process::id() {
+            mosaik_examples::process::crash();
+        }
+    }
+}
+
 /// Runs the demo. The last line printed states whether all quantities are accounted for.
-pub async fn run(trades: usize) -> ExitCode {
-    let errors = run_market(trades).await.unwrap_or_else(|error| vec![format!("{error:#}")]);
+pub async fn run(network: &Network, trades: usize) -> ExitCode {
+    let limit = LIMIT + LIMIT_PER_TRADE.mul_f64(trades as f64);
+    let errors = match timeout(limit, run_scenario(network, trades)).await {
+        Ok(Ok(errors)) => errors,
+        Ok(Err(error)) => vec![format!("{error:#}")],
+        Err(_) => vec![format!("timed out after {limit:?}")],
+    };
+
     for error in &errors {
         print_line(format_args!("error: {error}"));
     }
@@ -32,43 +60,22 @@ pub async fn run(trades: usize) -> ExitCode {
     if errors.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Returns the inconsistencies found. The child processes are killed however it ends.
-async fn run_market(trades: usize) -> anyhow::Result<Vec<String>> {
-    // Use a random name: any node that knows a network's name can join it.
-    let name = format!("orderbook-{}", UniqueId::random().short());
-    let loopback = "127.0.0.1:0";
-    let builder = Network::builder(name.as_str()).offline().bind(loopback.parse()?);
-    let network = builder.build().await.context("failed to start the demo's node")?;
-
-    let mut market = Market::new(&network, &["--bind", loopback]);
-    let limit = LIMIT + LIMIT_PER_TRADE.mul_f64(trades as f64);
-    let result = timeout(limit, run_scenario(&network, &mut market, trades)).await;
-
-    network.shutdown().await;
-    market.end().await;
-    result.with_context(|| format!("timed out after {limit:?}"))?
-}
-
-async fn run_scenario(
-    network: &Network,
-    market: &mut Market,
-    trades: usize,
-) -> anyhow::Result<Vec<String>> {
+/// Returns the inconsistencies found.
+async fn run_scenario(network: &Network, trades: usize) -> anyhow::Result<Vec<String>> {
     let timeline = Timeline(Instant::now());
     let mut auditor = Auditor::watch(network);
+    let kills = Kill::producer(network);
 
-    (0..MATCHERS).try_for_each(|_| market.start(&["match"]))?;
     timeline.log(format_args!("{MATCHERS} matchers start, each in its own process."));
     auditor.until(|auditor| auditor.matching().is_some()).await?;
     let first = auditor.matching().context("no matcher is leading")?;
     timeline.log(format_args!("They have discovered each other and elected process {first}."));
 
-    (0..TRADERS).try_for_each(|_| market.start(&["trade", "--random", "--rate", RATE]))?;
-    timeline.log(format_args!("{TRADERS} traders start and place random orders."));
+    timeline.log(format_args!("{TRADERS} traders place random orders."));
     auditor.until(|auditor| auditor.filled() >= trades).await?;
 
     let leading = auditor.matching().context("no matcher is leading")?;
-    market.kill(leading).await?;
+    kills.send(Kill(leading)).await?;
     let before = auditor.filled();
     timeline.log(format_args!("After {before} trades, the leading process {leading} is killed."));
 
@@ -76,7 +83,8 @@ async fn run_scenario(
     let next = auditor.matching().context("no matcher is leading")?;
     timeline.log(format_args!("Process {next} takes over and resumes from the replicated state."));
 
-    auditor.until(|auditor| auditor.filled() >= before + trades).await?;
+    let resumed = auditor.filled();
+    auditor.until(|auditor| auditor.filled() >= resumed + trades).await?;
     auditor.close_market().await?;
     timeline.log(format_args!("After another {trades} trades the market closes."));
 

@@ -7,11 +7,11 @@
 //! cargo run -p orderbook -- --demo      # kills the leading matcher, and checks every order
 //! ```
 //!
-//! The first command starts three matchers and some traders as processes, and shows which matcher
-//! leads. Kill that one with `kill -9`, and another takes over in about two seconds. Before you
-//! kill a second, start a replacement (`match`, in another terminal) and give it ten seconds: the
-//! quorum is two of three. Each role also runs on its own, on any machine: `match` (three times),
-//! `trade` and `view`.
+//! The first command is short for `--local-cluster --role view --network mosaik-orderbook`. It starts
+//! three matchers and a crowd of traders as processes, and shows which matcher leads. Kill that one
+//! with `kill -9`, and another takes over in about two seconds. Before you kill a second, start a
+//! replacement (`match`, in another terminal) and give it ten seconds: the quorum is two of three.
+//! Each role also runs on its own, on any machine: `match` (three times), `trade` and `view`.
 //!
 //! # How an order is neither lost nor filled twice
 //!
@@ -35,7 +35,6 @@ mod crowd;
 mod demo;
 mod desk;
 mod engine;
-mod market;
 mod matcher;
 mod orders;
 mod trader;
@@ -44,9 +43,9 @@ mod view;
 use std::process::ExitCode;
 
 use mosaik::{Network, clap};
-use mosaik_examples::input;
 
-use market::Market;
+/// The default for the most instructions per second of a random trader.
+const RATE: u32 = 5;
 
 /// An exchange replicated across three matchers. Without a role, it starts a market on this machine
 /// and shows its book
@@ -54,7 +53,7 @@ use market::Market;
 #[command(args_conflicts_with_subcommands = true)]
 struct Args {
     #[command(subcommand)]
-    role: Option<Role>,
+    command: Option<Command>,
 
     /// Run a market in processes, kill the leading matcher, and check that no order was lost or
     /// filled twice
@@ -64,14 +63,11 @@ struct Args {
     /// How many trades the demo waits for before the kill, and again after it
     #[arg(long, default_value_t = 200, requires = "demo")]
     trades: u16,
-
-    /// Exit when standard input closes (for child processes)
-    #[arg(long, global = true, hide = true)]
-    until_eof: bool,
 }
 
+/// Each subcommand is short for a role.
 #[derive(Debug, clap::Subcommand)]
-enum Role {
+enum Command {
     /// Run a matcher; a market needs three
     Match,
     /// Place orders, by hand or at random
@@ -80,46 +76,73 @@ enum Role {
         #[arg(long)]
         random: bool,
         /// The most instructions per second
-        #[arg(long, default_value_t = 5, requires = "random", value_parser = clap::value_parser!(u32).range(1..=1000))]
+        #[arg(long, default_value_t = RATE, requires = "random", value_parser = clap::value_parser!(u32).range(1..=1000))]
         rate: u32,
     },
     /// Show the book
     View,
 }
 
-#[mosaik::main("mosaik-orderbook", offline = true, log = "mosaik=error,orderbook=warn")]
-async fn main(network: Network, args: Args) -> anyhow::Result<ExitCode> {
-    if args.demo {
-        // The demo creates its own network.
-        network.shutdown().await;
-        return Ok(demo::run(args.trades.into()).await);
-    }
-
-    tokio::select! {
-        ended = run_role(&network, args.role) => ended?,
-        () = end_of_input(), if args.until_eof => {}
-    }
-    Ok(ExitCode::SUCCESS)
-}
-
-async fn run_role(network: &Network, role: Option<Role>) -> anyhow::Result<()> {
-    match role {
-        Some(Role::Match) => matcher::run(network).await,
-        Some(Role::Trade { random: true, rate }) => crowd::trade(network, rate).await?,
-        Some(Role::Trade { .. }) => desk::trade(network).await?,
-        Some(Role::View) => view::show(network).await,
-        None => {
-            let mut market = Market::new(network, &[]);
-            (0..3).try_for_each(|_| market.start(&["match"]))?;
-            (0..2).try_for_each(|_| market.start(&["trade", "--random"]))?;
-            println!("To trade, run in another terminal: cargo run -p orderbook -- trade\n");
-            view::show(network).await;
+impl Args {
+    /// Returns the variables that these arguments stand for.
+    fn default_env(&self) -> &'static [(&'static str, &'static str)] {
+        match self.command {
+            Some(Command::Match) => &[("MOSAIK_ROLE", "match")],
+            Some(Command::Trade { random: true, .. }) => &[("MOSAIK_ROLE", "crowd")],
+            Some(Command::Trade { .. }) => &[("MOSAIK_ROLE", "trade")],
+            Some(Command::View) => &[("MOSAIK_ROLE", "view")],
+            None if self.demo => &[
+                ("MOSAIK_ROLE", "demo"),
+                ("MOSAIK_LOCAL_CLUSTER", "true"),
+                ("MOSAIK_CONSOLE", "false"),
+            ],
+            None => &[
+                ("MOSAIK_ROLE", "view"),
+                ("MOSAIK_LOCAL_CLUSTER", "true"),
+                ("MOSAIK_NETWORK", "mosaik-orderbook"),
+            ],
         }
     }
-    Ok(())
 }
 
-async fn end_of_input() {
-    let mut input = input::lines();
-    while input.recv().await.is_some() {}
+#[mosaik::main(
+    "mosaik-orderbook",
+    offline = true,
+    log = "mosaik=error,orderbook=warn",
+    roles(crowd = 3, r#match = 3, trade = 0, view = 0, demo = 0),
+    default_env = Args::default_env
+)]
+async fn main(_: Network, _: Args) {}
+
+async fn crowd(network: Network, args: Args) -> anyhow::Result<()> {
+    let rate = match args.command {
+        Some(Command::Trade { rate, .. }) => rate,
+        _ if args.demo => demo::RATE,
+        _ => RATE,
+    };
+    crowd::trade(&network, rate).await
+}
+
+async fn r#match(network: Network, args: Args) {
+    tokio::select! {
+        () = matcher::run(&network) => {}
+        () = demo::await_kill(&network), if args.demo => {}
+    }
+}
+
+async fn trade(network: Network) -> anyhow::Result<()> {
+    desk::trade(&network).await
+}
+
+async fn view(network: Network, args: Args) {
+    if args.command.is_none() {
+        let command = format!("cargo run -p orderbook -- trade --network {}", network.name());
+        println!("To trade, run in another terminal: {command}\n");
+    }
+    view::show(&network).await;
+}
+
+async fn demo(network: Network, args: Args) -> anyhow::Result<ExitCode> {
+    anyhow::ensure!(args.demo, "this role needs matchers that it may kill; run it as `--demo`");
+    Ok(demo::run(&network, args.trades.into()).await)
 }
