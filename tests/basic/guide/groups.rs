@@ -4,6 +4,8 @@ mod ledger {
     use mosaik::{Network, groups::GroupKey};
     use std::collections::BTreeMap;
 
+    use std::time::Duration;
+
     #[mosaik::group_state("bank.ledger", quorum = 3)]
     #[derive(Default, Clone)]
     pub struct Ledger {
@@ -55,6 +57,16 @@ mod ledger {
         assert_eq!(refused, Err(Insufficient { balance: 5 }));
         assert_eq!(ledger.balance("ann".into()).await?, Some(5)); // linearizable
         assert_eq!(ledger.read(|state| state.accounts.len()), 1); // local
+
+        let network = Network::builder(crate::own("guide-groups")).offline().build().await?;
+        use mosaik::groups::Observe;
+
+        let replica = Ledger::reader(&network, key);
+        replica.when().online().await;
+        assert_eq!(replica.balance("ann".into()).await?, Some(5)); // linearizable
+        assert_eq!(replica.read(|state| state.accounts.len())?, 1); // local
+        let is_current = replica.staleness() < Duration::from_secs(5);
+        assert!(is_current);
         drop(others);
         Ok(())
     }

@@ -100,7 +100,14 @@ fn each_example_is_a_part_of_a_test() {
         let test = format!("tests/{suite}/guide/{name}.rs");
         let sources = match name.as_str() {
             "getting-started" => vec!["examples/getting-started.rs"],
-            "readme" => vec!["examples/counter.rs", "examples/hello.rs", test.as_str()],
+            "readme" => vec![
+                "examples/rollup/chain.rs",
+                "examples/rollup/main.rs",
+                "examples/counter.rs",
+                "examples/hello.rs",
+                test.as_str(),
+            ],
+            "roles" => vec!["examples/rollup/main.rs"],
             "services" => vec!["examples/shop/mailer.rs", test.as_str()],
             "tracing" => vec!["examples/traced.rs", test.as_str()],
             _ => vec![test.as_str()],
