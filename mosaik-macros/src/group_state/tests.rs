@@ -204,6 +204,7 @@ fn the_methods_of_a_group_are_known() {
         "reset_time",
         "results_report",
         "scrub",
+        "staleness",
         "storage_error",
         "upgrade",
         "upgrade_status",

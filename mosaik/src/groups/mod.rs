@@ -39,9 +39,9 @@ pub use self::{
         error::{CommandError, QueryError},
         group::{FencingToken, Group},
         groups::Groups,
-        link::{ClientOf, Connect, GroupLink, QueryLink, WithKey},
+        link::{ClientOf, Connect, GroupLink, GroupReaderOf, Observe, QueryLink, WithKey},
         pending::Pending,
-        reader::{GroupReader, GroupReaderOf, Observe, ReaderError},
+        reader::{GroupReader, ReaderError},
     },
     health::{
         event::{GroupEvent, LeaveReason, MembershipReason},

@@ -39,6 +39,11 @@ impl<T: Clone + PartialEq + Send + 'static> Watching<T> {
         });
         Self(Box::pin(values))
     }
+
+    /// Leaves out the first values, for as long as they meet a condition.
+    pub(crate) fn without_first(self, is_skipped: fn(&T) -> bool) -> Self {
+        Self(Box::pin(self.0.skip_while(move |value| ready(is_skipped(value)))))
+    }
 }
 
 /// Returns a stream that yields after each future change. Several changes may be coalesced.

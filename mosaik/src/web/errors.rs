@@ -73,7 +73,7 @@ fn of_query<M: StateMachine>(error: &QueryError<M>) -> Class {
 fn of_reader(error: &ReaderError) -> Class {
     match error {
         // Another replica may answer.
-        ReaderError::Differs | ReaderError::Failed(_) => UNAVAILABLE,
+        ReaderError::NotLoaded | ReaderError::Differs | ReaderError::Failed(_) => UNAVAILABLE,
     }
 }
 

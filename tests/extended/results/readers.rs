@@ -70,14 +70,15 @@ async fn twenty_readers_come_and_go_without_changing_the_voters(mut nodes: [Netw
 #[mosaik::network_test(sim, seed = 1)]
 async fn reader_has_queries_outboxes_and_views(mut nodes: [Network; 4]) {
     let members = start_members(&mut nodes).await;
-    let reader = online_reader(&nodes[3]).await;
+    members[0].add(2).await.unwrap();
+    let reader = v1::Till::reader(&nodes[3], key());
     let mut totals = reader.watch(|till| till.total);
-    assert_eq!(totals.next().await, Some(Ok(0)));
+    assert_eq!(within(secs(30), "the state", totals.next()).await, Some(Ok(2)));
 
-    members[0].add(5).await.unwrap();
+    members[0].add(3).await.unwrap();
     assert_eq!(reader.total().await.unwrap(), 5);
     assert_eq!(totals.next().await, Some(Ok(5)));
-    assert_eq!(*reader.totals().after(Offset::START).next().await.unwrap().unwrap(), 5);
+    assert_eq!(*reader.totals().after(Offset::START).next().await.unwrap().unwrap(), 2);
 
     let sale = reader.totals().subscribe_or_wait("mailer").next().await.unwrap().unwrap();
     sale.done().await.unwrap();
@@ -120,6 +121,7 @@ async fn staleness_grows_while_a_reader_is_cut_off(mut nodes: [Network; 4]) {
     let members = start_members(&mut nodes).await;
     let reader = v1::Till::reader(&nodes[3], key());
     assert_eq!(reader.staleness(), Duration::MAX);
+    assert_eq!(reader.read(|till| till.total), Err(ReaderError::NotLoaded));
 
     within(secs(30), "the reader", reader.when().online()).await;
     sleep(secs(60)).await;
@@ -171,4 +173,14 @@ async fn node_that_reads_first_can_still_join(nodes: [Network; 3]) {
     members[0].add(1).await.unwrap();
     assert_eq!(readers[0].read(|till| till.total), Ok(1));
     assert_eq!(membership(&nodes[0]).await.0.len(), 3);
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn readers_that_died_before_the_members_came_do_not_delay_the_founding(nodes: [Network; 7]) {
+    let _readers = [3, 4, 5, 6].map(|node| v1::Till::reader(&nodes[node], key()));
+    sleep(secs(3)).await;
+    (3..7).for_each(|node| nodes.crash(node));
+
+    let members = [0, 1, 2].map(|node| v1::Till::join(&nodes[node], key()));
+    within(secs(15), "the founding", members[0].when().online()).await;
 }

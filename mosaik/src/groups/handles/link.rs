@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc};
 
 use super::typed::{GroupStateImplBlock, GroupStateStruct};
 use crate::{
-    groups::{Client, Group, GroupCaller, GroupKey, OnceKey, StateMachine},
+    groups::{Client, Group, GroupCaller, GroupKey, GroupReader, OnceKey, StateMachine},
     id::GroupId,
     network::Network,
 };
@@ -20,7 +20,7 @@ pub trait GroupLink: Clone + fmt::Debug + Send + Sync + 'static {
     fn __route(&self) -> (GroupRoute<Self::Machine>, CommandMode<'_>);
 }
 
-/// A [`GroupLink`] or a [`GroupReader`](crate::groups::GroupReader). The generated handle has the queries
+/// A [`GroupLink`] or a [`GroupReader`]. The generated handle has the queries
 /// and outboxes over each, and the commands only over the former.
 pub trait QueryLink: Clone + fmt::Debug + Send + Sync + 'static {
     /// The group's state machine.
@@ -140,3 +140,32 @@ pub trait Connect: GroupStateStruct + GroupStateImplBlock {
 }
 
 impl<M: GroupStateStruct + GroupStateImplBlock> Connect for M {}
+
+/// The handle that [`Observe::reader`] returns.
+pub type GroupReaderOf<M> = <M as GroupStateImplBlock>::HandleOver<GroupReader<M>>;
+
+/// Creates the [readers](GroupReader) of a `#[group_state]`. It is a trait so that a type's own `reader`
+/// wins.
+pub trait Observe: GroupStateStruct + GroupStateImplBlock {
+    /// Joins the group as an observer. It needs the key and the tickets of a member.
+    #[must_use = "the group is left when its last handle is dropped"]
+    fn reader(network: &Network, key: impl Into<GroupKey>) -> GroupReaderOf<Self>
+    where
+        Self: Default,
+    {
+        Self::reader_with(network, key, Self::default())
+    }
+
+    /// Like [`reader`](Self::reader), for a state without a default. The group's state replaces `initial`.
+    #[must_use = "the group is left when its last handle is dropped"]
+    fn reader_with(
+        network: &Network,
+        key: impl Into<GroupKey>,
+        initial: Self,
+    ) -> GroupReaderOf<Self> {
+        let builder = Self::__declare(network.groups().with_key(key));
+        Self::__over(builder.with_state_machine(initial).reader())
+    }
+}
+
+impl<M: GroupStateStruct + GroupStateImplBlock> Observe for M {}

@@ -8,16 +8,14 @@ use super::{
     error::QueryError,
     group::Group,
     link::{GroupRoute, QueryLink},
-    typed::{GroupStateImplBlock, GroupStateStruct},
 };
 use crate::{
     functions::ErrorText,
     groups::{
-        Consistency, GroupEvent, GroupFailure, GroupKey, Index, QueryResultAt, StateMachine, When,
-        member::{results::ResultsState, typed::TypedMember},
+        Consistency, GroupEvent, GroupFailure, Index, QueryResultAt, StateMachine, When,
+        member::{results::ResultsState, staleness::was_current, typed::TypedMember},
     },
     id::{GroupId, PeerId},
-    network::Network,
     util::watching::{Watching, changes},
 };
 
@@ -54,6 +52,9 @@ pub struct GroupReader<M: StateMachine>(Group<M>);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReaderError {
+    /// The reader has not caught up with its group since it was opened.
+    #[error("this reader has not loaded the group's state yet; wait for `when().online()`")]
+    NotLoaded,
     /// The reader has computed another state than the members. That ends when it runs their build, and
     /// has loaded their state. Queries still work, since the leader runs them.
     #[error(
@@ -62,7 +63,7 @@ pub enum ReaderError {
     Differs,
     /// The group has failed on this node, or could not be joined.
     #[error(transparent)]
-    Failed(GroupFailure),
+    Failed(Box<GroupFailure>),
 }
 
 impl From<ReaderError> for ErrorText {
@@ -76,8 +77,8 @@ impl<M: StateMachine> GroupReader<M> {
         Self(observer)
     }
 
-    /// Reads this node's state, under the rules of [`Group::read`]. It is the initial state until the
-    /// reader is [online](When::online), and an [old one](Self::staleness) while it is cut off.
+    /// Reads this node's state, under the rules of [`Group::read`]. It is an
+    /// [old one](Self::staleness) while the reader is cut off.
     ///
     /// # Errors
     /// See [`ReaderError`].
@@ -85,8 +86,8 @@ impl<M: StateMachine> GroupReader<M> {
         read_checked(self.0.shared(), read)
     }
 
-    /// Like [`Group::watch`], with the errors of [`read`](Self::read). The stream goes on after
-    /// [`ReaderError::Differs`].
+    /// Like [`Group::watch`], with the errors of [`read`](Self::read). The stream waits until the
+    /// state is loaded, and goes on after [`ReaderError::Differs`].
     pub fn watch<T: Clone + PartialEq + Send + 'static>(
         &self,
         view: impl Fn(&M) -> T + Send + 'static,
@@ -100,6 +101,7 @@ impl<M: StateMachine> GroupReader<M> {
 
         let member = self.0.shared().clone();
         Watching::new(move || read_checked(&member, &view), changes, Default::default())
+            .without_first(|value| matches!(value, Err(ReaderError::NotLoaded)))
     }
 
     /// Like [`Group::query`] with [`Consistency::Strong`], for a hand-written state machine.
@@ -163,7 +165,10 @@ fn read_checked<M: StateMachine, R>(
 ) -> Result<R, ReaderError> {
     let core = member.core();
     if let Some(failure) = core.failure() {
-        return Err(ReaderError::Failed(failure));
+        return Err(ReaderError::Failed(failure.into()));
+    }
+    if !was_current(core) {
+        return Err(ReaderError::NotLoaded);
     }
     if core.results().read(ResultsState::shows_difference) {
         return Err(ReaderError::Differs);
@@ -179,32 +184,3 @@ impl<M: StateMachine> QueryLink for GroupReader<M> {
         GroupRoute::Member(self.0.clone())
     }
 }
-
-/// The handle that [`Observe::reader`] returns.
-pub type GroupReaderOf<M> = <M as GroupStateImplBlock>::HandleOver<GroupReader<M>>;
-
-/// Creates the [readers](GroupReader) of a `#[group_state]`. It is a trait so that a type's own `reader`
-/// wins.
-pub trait Observe: GroupStateStruct + GroupStateImplBlock {
-    /// Joins the group as an observer. It needs the key and the tickets of a member.
-    #[must_use = "the group is left when its last handle is dropped"]
-    fn reader(network: &Network, key: impl Into<GroupKey>) -> GroupReaderOf<Self>
-    where
-        Self: Default,
-    {
-        Self::reader_with(network, key, Self::default())
-    }
-
-    /// Like [`reader`](Self::reader), for a state without a default. The group's state replaces `initial`.
-    #[must_use = "the group is left when its last handle is dropped"]
-    fn reader_with(
-        network: &Network,
-        key: impl Into<GroupKey>,
-        initial: Self,
-    ) -> GroupReaderOf<Self> {
-        let builder = Self::__declare(network.groups().with_key(key));
-        Self::__over(builder.with_state_machine(initial).reader())
-    }
-}
-
-impl<M: GroupStateStruct + GroupStateImplBlock> Observe for M {}

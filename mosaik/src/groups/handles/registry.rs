@@ -286,6 +286,7 @@ impl Registry {
             if running != asked {
                 return Err(JoinError::ReaderFirst);
             }
+            worker::remove_observer_tag(core);
             core.enlist();
         }
         Ok(Group::new(handle))
@@ -366,7 +367,8 @@ impl Registry {
 
         let is_member = self.begins_as_member(&config);
         if is_member {
-            let announced = self.discovery.add_group(id);
+            let is_observer = config.preference == LeadershipPreference::Observer;
+            let announced = worker::add_to_record(&self.discovery, &config, is_observer);
             announced.map_err(|error| JoinError::NotAnnounced(error.to_string()))?;
         }
 

@@ -24,6 +24,12 @@ pub(crate) fn record_current(core: &MemberState, at: Instant) {
     *last = last.max(Some(at));
 }
 
+/// Returns true once the state has been current.
+pub(crate) fn was_current(core: &MemberState) -> bool {
+    let is_online = core.leader_status().borrow().online;
+    is_online || core.service::<LastCurrent>().0.lock().is_some()
+}
+
 /// Returns the time since the state was last current; `Duration::MAX` if it has never been.
 pub(crate) fn staleness(core: &MemberState) -> Duration {
     record_contact(core);

@@ -17,8 +17,8 @@ pub(crate) use self::writers::{AppliedWriter, MemberWriter};
 use super::{
     content::CollectionContent, membership::SharedMembership, meter::MemberCounters,
     monitors::ReplicaMonitors, query_gate::QueryGate, reader::ReaderControl,
-    results::MemberResults, served_readers::ServedReaders, services::ServiceList, time::GroupClock,
-    upkeep::MemberUpkeep,
+    results::MemberResults, served_readers::ServedReaders, services::ServiceList,
+    staleness::record_contact, time::GroupClock, upkeep::MemberUpkeep,
 };
 use crate::{
     functions::UnlistedHandler,
@@ -360,6 +360,7 @@ impl MemberState {
         }
         self.health.end(failure);
 
+        record_contact(self);
         self.node.store(None);
         self.caller.close();
         self.handlers.lock().clear();

@@ -12,7 +12,7 @@ use crate::{
         key::GroupKey,
         preference::LeadershipPreference,
     },
-    id::{GroupId, UniqueId},
+    id::{GroupId, Tag, UniqueId},
     schema::{
         Schema,
         declaration::{Declarations, TypeReport},
@@ -88,6 +88,11 @@ impl GroupConfig {
     /// Returns true for a reader of a collection.
     pub(crate) fn is_reader(&self) -> bool {
         self.is_collection() && self.preference == LeadershipPreference::Observer
+    }
+
+    /// Returns the tag by which a node's record says that it only observes this group.
+    pub(crate) fn observer_tag(&self) -> Tag {
+        self.id.derive("observer")
     }
 
     /// Returns the types of a group or collection, by which a difference in its format is named.

@@ -237,7 +237,16 @@ impl Worker {
 
     /// Handles changes to the group's peers in the catalog.
     pub(super) async fn on_peer_deltas(&mut self, deltas: Vec<PeerDelta>) {
+        let observer_tag = self.cx.config().observer_tag();
+        let observers_before = self.peers.tagged_observers.clone();
         for delta in deltas {
+            if let PeerDelta::Added(entry) | PeerDelta::Updated(entry) = &delta {
+                match entry.tags().contains(&observer_tag) {
+                    true => self.peers.tagged_observers.insert(*entry.id()),
+                    false => self.peers.tagged_observers.remove(entry.id()),
+                };
+            }
+
             match delta {
                 PeerDelta::Added(entry) => self.peers.add_candidate(*entry.id()),
                 PeerDelta::Updated(entry) => {
@@ -264,6 +273,9 @@ impl Worker {
             self.cx.publish_bonds();
         }
 
+        if self.peers.tagged_observers != observers_before {
+            self.drive(Input::TaggedObservers(self.peers.tagged_observers.clone())).await;
+        }
         self.drive(Input::Candidates(self.peers.candidates().clone())).await;
         self.probe_missing_peers();
         // A dead peer may have restarted.

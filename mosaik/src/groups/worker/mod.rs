@@ -102,7 +102,9 @@ use crate::{discovery::PeerDeltas, groups::commands::notices::encode_status};
 pub(crate) use self::{
     persistence::stored_format,
     spec::agreement,
-    supervisor::{WorkerParts, WorkerSuccession, announce, run, serve},
+    supervisor::{
+        WorkerParts, WorkerSuccession, add_to_record, announce, remove_observer_tag, run, serve,
+    },
 };
 
 /// The most task reports queued for the worker; further senders wait.

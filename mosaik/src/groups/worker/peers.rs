@@ -28,6 +28,8 @@ use crate::{
 pub(super) struct KnownPeers {
     /// The peers whose records name the group.
     candidates: BTreeSet<PeerId>,
+    /// Those whose records say that they only observe it.
+    pub(super) tagged_observers: BTreeSet<PeerId>,
     /// The last status of each bonded peer.
     statuses: BTreeMap<PeerId, Box<FormationStatus>>,
     /// The last claim of each bonded peer that makes one.
@@ -150,6 +152,7 @@ impl KnownPeers {
 
     pub(super) fn remove_candidate(&mut self, peer: &PeerId) {
         self.candidates.remove(peer);
+        self.tagged_observers.remove(peer);
         self.other_quorums.remove(peer);
         self.refusals.remove(peer);
     }

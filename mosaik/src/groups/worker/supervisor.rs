@@ -15,9 +15,9 @@ use super::{
     rollback::RollbackGuard, sessions::ClientSessions, spec,
 };
 use crate::{
-    discovery::Discovery,
+    discovery::{self, Discovery},
     groups::{
-        GroupCaller, OperateError,
+        GroupCaller, GroupConfig, LeadershipPreference, OperateError,
         commands::{notices::encode_status, proposer::Proposer, service},
         consensus::{
             bonds::BondRegistry,
@@ -118,6 +118,7 @@ pub(crate) async fn run<F: Future<Output = Result<(), FailureCause>>>(
     // A removal cannot make the record too large. If the node has joined again meanwhile, the new
     // worker starts after this, and announces the group itself.
     let _ = core.discovery().remove_group(*core.config().group_id());
+    remove_observer_tag(&core);
     core.end(cause);
 }
 
@@ -270,7 +271,27 @@ async fn new_worker(parts: &WorkerParts, sessions: ClientSessions) -> (Worker, G
 /// Adds the group to this node's record again.
 pub(crate) fn announce(core: &GroupCaller) {
     let group = *core.config().group_id();
-    if let Err(error) = core.discovery().add_group(group) {
+    if let Err(error) = add_to_record(core.discovery(), core.config(), core.reader.is_observer()) {
         tracing::error!(group = %group.fmt_short(), %error, "a group cannot be announced: peers will not find this node");
+    }
+}
+
+/// Adds a group to the node's record. An observer of a state machine also gets a tag, so that founders do
+/// not count it if it dies before they meet it. Collections are too many for a tag each.
+pub(crate) fn add_to_record(
+    discovery: &Discovery,
+    config: &GroupConfig,
+    is_observer: bool,
+) -> Result<(), discovery::Error> {
+    if is_observer && !config.is_collection() {
+        discovery.try_add_tags(config.observer_tag())?;
+    }
+    discovery.add_group(config.id)
+}
+
+pub(crate) fn remove_observer_tag(core: &GroupCaller) {
+    let config = core.config();
+    if config.preference == LeadershipPreference::Observer && !config.is_collection() {
+        core.discovery().remove_tags(config.observer_tag());
     }
 }

@@ -251,6 +251,7 @@ impl Formation {
         }
 
         match input {
+            Input::TaggedObservers(observers) => self.peers.tagged_observers = observers,
             Input::Candidates(candidates) => self.peers.candidates = candidates,
             Input::Dead(dead) => self.peers.dead = dead,
             Input::Bonded { peer, status } | Input::Status { from: peer, status } => {

@@ -31,6 +31,8 @@ pub(super) struct Peers {
     observers: BTreeSet<PeerId>,
     /// The nodes that advertise the group.
     pub(super) candidates: BTreeSet<PeerId>,
+    /// The candidates whose records say that they are observers. The status of a bonded one counts instead.
+    pub(super) tagged_observers: BTreeSet<PeerId>,
     /// The candidates whose process has ended.
     pub(super) dead: BTreeSet<PeerId>,
 }
@@ -124,7 +126,8 @@ impl Peers {
     /// Returns all known peers that could take part in founding, excluding this node.
     pub(super) fn eligible<'a>(&'a self, me: &'a PeerId) -> impl Iterator<Item = &'a PeerId> {
         let bonded = self.bonded.keys();
-        let others = self.candidates.iter().filter(|peer| !self.bonded.contains_key(*peer));
+        let others = self.candidates.difference(&self.tagged_observers);
+        let others = others.filter(|peer| !self.bonded.contains_key(*peer));
         bonded.chain(others).filter(move |peer| *peer != me && !self.observers.contains(*peer))
     }
 

@@ -242,7 +242,7 @@ impl ResultsKeeper {
         let name = cx.name();
         if range.is_of_other_build && cx.core.is_observer() {
             return tracing::warn!(%group, %index, "{name} differs on this reader, whose build is not the members'; \
-                `read` and `watch` fail until they run the same build");
+                its own state is of no use until they run the same build");
         }
         if range.is_of_other_build {
             return tracing::info!(%group, %index, "{name} has other results with this build than were acknowledged, \
