@@ -256,6 +256,11 @@ impl Observer {
     pub async fn survey(&self) -> Survey {
         let mut survey = Survey::default();
         survey.refresh_all(self.inspector(), self.timeout).await;
+
+        // A node that has joined the catalog meanwhile would be neither ready nor missing.
+        let mut late = self.peers();
+        late.retain(|peer| survey.response(peer).is_none());
+        survey.refresh(self.inspector(), late, self.timeout / 10).await;
         survey
     }
 

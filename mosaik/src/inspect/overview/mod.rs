@@ -100,7 +100,7 @@ impl Inspector {
         peers.sort_by_key(|peer| peer.id);
 
         let overview = Overview {
-            roles: roles::roles(declared, &peers),
+            roles: roles::roles(declared, &peers, survey),
             peers,
             streams: traffic::streams(&catalog, survey),
             groups: groups::groups(&catalog, survey),

@@ -21,7 +21,7 @@ pub struct RoleOverview {
     pub wanted: u16,
     /// The nodes that run it.
     pub nodes: BTreeSet<PeerId>,
-    /// Those of them that respond, and report no reason to be unready.
+    /// Those of them that have reported that they are ready, or that refuse all reports.
     pub ready: BTreeSet<PeerId>,
 }
 
@@ -58,15 +58,23 @@ pub(super) fn of_peer(declared: &[RoleReport], record: &PeerEntry, survey: &Surv
     declared.iter().filter(runs).map(|role| role.name.clone()).collect()
 }
 
-pub(super) fn roles(declared: Vec<RoleReport>, peers: &[PeerOverview]) -> Vec<RoleOverview> {
+pub(super) fn roles(
+    declared: Vec<RoleReport>,
+    peers: &[PeerOverview],
+    survey: &Survey,
+) -> Vec<RoleOverview> {
     let mut all = Vec::new();
     for RoleReport { name, wanted, .. } in declared {
         let running = peers.iter().filter(|peer| peer.roles.contains(&name));
         let nodes = running.clone().map(|peer| peer.id).collect();
-        let ready = running.filter(|peer| !peer.is_silent && peer.unready.is_empty());
+        let ready = running.filter(|peer| is_ready(peer, survey));
         let ready = ready.map(|peer| peer.id).collect();
 
         all.push(RoleOverview { name, wanted, nodes, ready });
     }
     all
+}
+
+fn is_ready(peer: &PeerOverview, survey: &Survey) -> bool {
+    survey.response(&peer.id).is_some() && !peer.is_silent && peer.unready.is_empty()
 }
