@@ -6,13 +6,13 @@ struct Counter(u64);
 
 #[mosaik::group_state]
 impl Counter {
-    pub fn increment(&mut self) {
+    pub fn count_up(&mut self) {
         self.0 += 1;
     }
 }
 
-fn increment(network: &mosaik::Network, key: GroupKey) {
-    let _ = Counter::reader(network, key).increment();
+fn call(network: &mosaik::Network, key: GroupKey) {
+    let _ = Counter::reader(network, key).count_up();
 }
 
 fn main() {}

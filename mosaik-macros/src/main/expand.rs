@@ -68,9 +68,10 @@ fn run_with_roles(model: &Model, program: &TokenStream, main: &Ident) -> TokenSt
 /// Returns a closure that calls a function, and turns its result into an exit code.
 fn start_function(model: &Model, function: &Ident) -> TokenStream {
     let private = model.krate.private();
-    let [network, args] = ["network", "args"].map(|name| Ident::new(name, Span::mixed_site()));
 
-    // An error about the function's result points at its name.
+    // An error about the function's parameters or its result points at its name.
+    let span = Span::mixed_site().located_at(function.span());
+    let [network, args] = ["network", "args"].map(|name| Ident::new(name, span));
     let exit_code = quote_spanned!(function.span()=> exit_code());
     quote! {
         |#network, #args| #private::std::boxed::Box::pin(async move {

@@ -1,9 +1,13 @@
 //! Runs a program that declares roles: its `main`, and then the functions of the node's roles.
 
-use std::{env, ffi::OsString, process::ExitCode};
+use std::{env, ffi::OsString, process::ExitCode, task::Poll};
 
 use clap::ArgMatches;
-use futures::{StreamExt, future::LocalBoxFuture, stream::FuturesUnordered};
+use futures::{
+    StreamExt,
+    future::LocalBoxFuture,
+    stream::{self, FuturesUnordered},
+};
 
 use super::{
     cluster::{self, LocalCluster},
@@ -14,7 +18,7 @@ use super::{
     settings::{ProgramSettings, SettingsError, unknown_variables},
     start::{self, StartError},
 };
-use crate::network::Roles;
+use crate::discovery::{Label, Roles};
 
 /// Calls `main` or the function of a role, and prints its error.
 pub type StartFunction<N, A> = fn(N, A) -> LocalBoxFuture<'static, ExitCode>;
@@ -93,8 +97,8 @@ fn launch<N: MainNetwork, A: MainArgs>(
     let (local_node, argv) = cluster::split_arguments(env::args_os());
     let (mut flags, matches) = flags::parse(A::command(), N::NETWORKS, &program.roles, argv)?;
     let args = A::from_matches(&matches)?;
-    if let Some(name) = local_node {
-        cluster::become_node(&name, &mut program, &mut flags).map_err(StartError::Signals)?;
+    if local_node.is_some() {
+        cluster::become_node(&mut flags).map_err(StartError::Signals)?;
     }
 
     let defaults = if names_roles(&flags) { &[] } else { (functions.default_env)(&args) };
@@ -104,9 +108,9 @@ fn launch<N: MainNetwork, A: MainArgs>(
     };
     let mut settings = ProgramSettings::resolve(&program, flags.clone(), N::NETWORKS, variable)?;
     settings.warnings.extend(unknown_variables(&A::command(), env::vars_os()));
+    settings.labels.extend(local_node.map(|name| Label::from(("name", name))));
 
-    let roles = settings.roles.clone();
-    let body = |networks: N| run_own(networks, &matches, functions, &roles);
+    let body = |networks: N| run_own(networks, &matches, functions);
     if settings.cluster == ClusterMode::Off {
         return start::block_on(&program, settings, |settings| start::serve(settings, body));
     }
@@ -126,7 +130,6 @@ async fn run_own<N: MainNetwork, A: MainArgs>(
     networks: N,
     matches: &ArgMatches,
     functions: &RoleFunctions<'_, N, A>,
-    roles: &Roles,
 ) -> ExitCode {
     // Each function gets arguments of its own, so that they need not be `Clone`.
     let call = async |function: StartFunction<N, A>| match A::from_matches(matches) {
@@ -141,12 +144,19 @@ async fn run_own<N: MainNetwork, A: MainArgs>(
     if code != ExitCode::SUCCESS {
         return code;
     }
-    drop(holds);
 
+    let roles = networks.all()[0].roles();
     let own = functions.roles.iter().filter(|(name, ..)| roles.own().any(|own| own == *name));
     let mut running: FuturesUnordered<_> =
         own.map(async |&(name, _, function)| (name, call(function).await)).collect();
-    while let Some((name, code)) = running.next().await {
+
+    // The first poll lets each role open its groups, which then hold the node back themselves.
+    let first = futures::poll!(running.next());
+    drop(holds);
+    let mut ends =
+        stream::iter(if let Poll::Ready(end) = first { end } else { None }).chain(running);
+
+    while let Some((name, code)) = ends.next().await {
         if code != ExitCode::SUCCESS {
             tracing::error!("the role {name} has failed, so the node stops");
             return code;

@@ -2,7 +2,7 @@
 
 use std::{ffi::OsString, io, thread};
 
-use crate::runtime::{flags::MosaikFlags, program::Program, signals};
+use crate::runtime::{flags::MosaikFlags, signals};
 
 /// Begins the first argument of a node. Unlike a variable, it does not pass to the node's own children.
 const NODE_ARGUMENT: &str = "--local-node=";
@@ -26,12 +26,7 @@ pub(in crate::runtime) fn split_arguments(
 
 /// Drops the flags that are meant for the parent, so that the variables count. Requests a stop when
 /// standard input closes.
-pub(in crate::runtime) fn become_node(
-    name: &str,
-    program: &mut Program,
-    flags: &mut MosaikFlags,
-) -> io::Result<()> {
-    program.labels.push(("name", name).into());
+pub(in crate::runtime) fn become_node(flags: &mut MosaikFlags) -> io::Result<()> {
     *flags = MosaikFlags {
         roles: Default::default(),
         network: Vec::new(),
@@ -39,6 +34,9 @@ pub(in crate::runtime) fn become_node(
         secret_key_file: Vec::new(),
         bind: Vec::new(),
         advertise: Vec::new(),
+        bootstrap: Vec::new(),
+        #[cfg(feature = "mdns")]
+        mdns: None,
         #[cfg(feature = "prometheus")]
         prometheus_addr: None,
         #[cfg(feature = "console")]

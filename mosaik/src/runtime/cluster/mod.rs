@@ -38,7 +38,7 @@ use crate::{
     Network,
     discovery::{NodeTicket, Roles},
     groups::Storage,
-    inspect::{RoleOverview, Survey},
+    inspect::Survey,
 };
 
 /// The time beyond its shutdown timeout after which a node that is to stop is killed.
@@ -92,8 +92,12 @@ impl LocalCluster {
         settings.awaited_restores.clear();
         settings.networks.iter_mut().for_each(|network| network.folder = None);
         settings.labels.insert(0, ("name", "local-cluster").into());
-        if settings.roles.own().next().is_none() {
-            settings.labels.push(("role", "observer").into());
+
+        // The parent comes after the nodes of its own roles.
+        let own = settings.roles.declared().iter().filter(|role| role.is_own);
+        match own.map(|role| role.wanted).max() {
+            Some(index) => settings.roles = settings.roles.clone().with_index(index),
+            None => settings.labels.push(("role", "observer").into()),
         }
 
         Ok(Self {
@@ -114,6 +118,8 @@ impl LocalCluster {
         own_roles: impl FnOnce(N) -> Fut,
     ) -> Result<Outcome<ExitCode>, StartError> {
         let mut signals = Signals::listen().map_err(StartError::Signals)?;
+        #[cfg(unix)]
+        stop_at_hangup().map_err(StartError::Signals)?;
         let kill = CancellationToken::new();
         let mut processes = Vec::new();
 
@@ -160,7 +166,7 @@ impl LocalCluster {
         ));
         #[cfg(not(feature = "console"))]
         report(format_args!(
-            "For a console, enable mosaik's feature `console`, or run: mosaik console --network {name}"
+            "For a console, enable mosaik's feature `console`, or run: mosaik console --offline --network {name}"
         ));
 
         // Each network would ask the bootstrap nodes of all, so several rely on local discovery.
@@ -198,6 +204,24 @@ impl LocalCluster {
         command.env("MOSAIK_DATA_DIR", self.directory.path().join(name));
         command
     }
+}
+
+/// Makes the end of the terminal an orderly stop. Under `nohup`, which redirects the output, the signal
+/// must stay ignored.
+#[cfg(unix)]
+fn stop_at_hangup() -> std::io::Result<()> {
+    use std::io::IsTerminal;
+
+    use tokio::signal::unix::{SignalKind, signal};
+
+    if std::io::stderr().is_terminal() {
+        let mut hangups = signal(SignalKind::hangup())?;
+        crate::system::tasks::Tasks::new().spawn("runtime.hangup", async move {
+            hangups.recv().await;
+            super::signals::request_stop();
+        });
+    }
+    Ok(())
 }
 
 fn node_name(role: &str, index: u16) -> String {
@@ -256,9 +280,11 @@ async fn announce_readiness(network: &Network, roles: &Roles) {
         survey.refresh(inspector, peers, REPORT_TIMEOUT).await;
         let overview = inspector.overview(&survey);
 
-        // A node that has joined during the survey has not said yet whether it is ready.
-        let has_reports = overview.peers.iter().all(|peer| survey.response(&peer.id).is_some());
-        if has_reports && !overview.roles.iter().any(RoleOverview::lacks_nodes) {
+        let is_complete = overview.roles.iter().all(|role| {
+            let children = role.ready.iter().filter(|peer| **peer != network.local().id());
+            children.count() >= usize::from(role.wanted)
+        });
+        if is_complete {
             let nodes: u32 = roles.declared().iter().map(|role| u32::from(role.wanted)).sum();
             return report(format_args!("all {nodes} nodes are ready; Ctrl-C stops them"));
         }

@@ -27,6 +27,9 @@ const MAX_LINE: u64 = 64 * 1024;
 /// The time for the last output of a node. A child of its own may keep its pipes open.
 const LAST_OUTPUT: Duration = Duration::from_secs(1);
 
+#[cfg(windows)]
+const CREATE_NEW_PROCESS_GROUP: u32 = 0x200;
+
 /// One node of a local cluster.
 pub(super) struct NodeCommand {
     pub(super) name: String,
@@ -93,6 +96,8 @@ async fn supervise(mut node: NodeCommand, requests: StopRequests, has_failed: Ar
     // Ctrl-C then reaches only the parent, which stops the roles in order.
     #[cfg(unix)]
     node.command.process_group(0);
+    #[cfg(windows)]
+    node.command.creation_flags(CREATE_NEW_PROCESS_GROUP);
 
     loop {
         let status = run(&mut node, &requests).await;

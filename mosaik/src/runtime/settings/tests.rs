@@ -260,7 +260,8 @@ fn variables_and_flags_accept_common_notations() {
     let line = "app|--data-dir|dd\r|--offline=True|--bind|:9000|--bind|localhost:4701\r|--tag|x|\
         --tag|y\r|--storage|'Disk'|--upgrade|by-hand";
     let (program, argv) = (clap::Command::new("app"), line.split('|').map(OsString::from));
-    let (flags, _) = crate::runtime::flags::parse(program, NetworkCount::One, argv).unwrap();
+    let (flags, _) =
+        crate::runtime::flags::parse(program, NetworkCount::One, &Roles::default(), argv).unwrap();
     for settings in [resolve(MosaikFlags::default(), &env), resolve(flags, &[])] {
         let settings = settings.unwrap();
         let network = &settings.networks[0];
