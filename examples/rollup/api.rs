@@ -6,7 +6,7 @@
 //! curl localhost:8200/blocks/0
 //! ```
 
-use std::time::Duration;
+use std::{net::IpAddr, time::Duration};
 
 use anyhow::Context;
 use axum::{
@@ -41,6 +41,10 @@ type Replica = State<GroupReaderOf<Chain>>;
 /// queries
 #[derive(clap::Parser)]
 pub struct Args {
+    /// Address at which the ingress and the replicas serve HTTP
+    #[arg(long, default_value = "127.0.0.1")]
+    host: IpAddr,
+
     /// HTTP port of the first ingress; that of the first replica is 100 higher. 0 takes free ports
     #[arg(long, default_value_t = 8100)]
     port: u16,
@@ -60,7 +64,7 @@ pub async fn take_transactions(
     }
 
     let routes = Router::new().route("/txs", post(submit)).with_state(txs);
-    serve(network, routes, args.port, 0).await
+    serve(network, routes, args, 0).await
 }
 
 /// Submits transactions in order. Returns the block of each, or the reason why it has none.
@@ -112,7 +116,7 @@ pub async fn answer_queries(
         .route("/blocks/{height}", get(block))
         .route("/current", get(async |chain: Replica| read(&chain, |_| true)));
 
-    serve(network, routes.with_state(chain), args.port, REPLICA_PORTS).await
+    serve(network, routes.with_state(chain), args, REPLICA_PORTS).await
 }
 
 /// Reads the replica's own copy, without a message to another node.
@@ -125,12 +129,12 @@ fn read<T>(chain: &Replica, view: impl FnOnce(&Chain) -> T) -> Result<Json<T>, P
 }
 
 /// Serves on the port of this node within its role, until the node stops.
-async fn serve(network: &Network, routes: Router, first: u16, offset: u16) -> anyhow::Result<()> {
-    let port = match first {
+async fn serve(network: &Network, routes: Router, args: &Args, offset: u16) -> anyhow::Result<()> {
+    let port = match args.port {
         0 => 0,
-        _ => first.saturating_add(offset).saturating_add(network.roles().index()),
+        first => first.saturating_add(offset).saturating_add(network.roles().index()),
     };
-    let listener = TcpListener::bind(("127.0.0.1", port)).await;
+    let listener = TcpListener::bind((args.host, port)).await;
     let listener = listener.with_context(|| format!("port {port} is not free; choose a --port"))?;
 
     println!("listening at http://{}", listener.local_addr()?);

@@ -25,8 +25,9 @@ async fn validator(network: Network) -> anyhow::Result<()> {
     std::future::pending().await
 }
 
-async fn sequencer(network: Network) {
-    let _member = Chain::join(&network, key());
+async fn sequencer(network: Network) -> anyhow::Result<()> {
+    let member = Chain::join(&network, key());
+    member.when().online().or_ended().await?;
     std::future::pending().await
 }
 
