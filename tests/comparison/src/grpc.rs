@@ -11,6 +11,7 @@ use tonic::{
 use self::echo::{Blob, echo_client::EchoClient, echo_server::EchoServer};
 use crate::{
     load,
+    server::{Member, ports, report_ready},
     workload::{Case, PAYLOAD, Samples, Workload},
 };
 
@@ -29,11 +30,10 @@ impl echo::echo_server::Echo for Echo {
 
 pub async fn measure(case: &Case) -> Result<Option<Samples>> {
     let Workload::Calls { in_flight } = case.workload else { return Ok(None) };
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let endpoint = Endpoint::from_shared(format!("http://{}", listener.local_addr()?))?;
-    let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
-    let service = Server::builder().add_service(EchoServer::new(Echo));
-    let server = tokio::spawn(service.serve_with_incoming(incoming));
+    let [port] = ports()?;
+    let _handler = Member::start_one(&case.dir, "grpc", "handler", port).await?;
+
+    let endpoint = Endpoint::from_shared(format!("http://127.0.0.1:{port}"))?;
     let client = EchoClient::new(endpoint.tcp_nodelay(true).connect().await?);
     let samples = load::calls(case.span, in_flight, client, |client, _| {
         async move {
@@ -43,7 +43,14 @@ pub async fn measure(case: &Case) -> Result<Option<Samples>> {
         }
         .boxed()
     });
-    let samples = samples.await;
-    server.abort();
-    samples.map(Some)
+    samples.await.map(Some)
+}
+
+/// Responds to calls until the process is killed.
+pub async fn run(member: Member) -> Result<()> {
+    let listener = TcpListener::bind(("127.0.0.1", member.ports[0])).await?;
+    report_ready()?;
+
+    let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
+    Ok(Server::builder().add_service(EchoServer::new(Echo)).serve_with_incoming(incoming).await?)
 }

@@ -118,7 +118,7 @@ struct Hiqlite {
 impl Cluster for Hiqlite {
     async fn start_on_disk(dir: &Path) -> Result<Self> {
         let ports = ports::<6>()?;
-        let members = Member::start_three(dir, "hiqlite", &ports)?;
+        let members = Member::start_three(dir, "hiqlite", "store", &ports)?;
         let addresses = nodes(&ports).map(|node| node.addr_api);
         let connect = |addresses, is_pinned| {
             Client::remote(addresses, false, false, SECRET.into(), is_pinned, None, None)

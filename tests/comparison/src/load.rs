@@ -1,14 +1,16 @@
 //! The load generators, which are the same for all systems.
 
 use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    fs::File,
+    io,
+    os::fd::AsRawFd,
+    path::Path,
+    ptr,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::{Duration, Instant},
 };
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use futures::{
     FutureExt, StreamExt,
@@ -22,26 +24,49 @@ use tokio::{
 
 use crate::{
     server::SETTLE,
-    workload::{PAYLOAD, Samples},
+    usage::Usage,
+    workload::{Case, PAYLOAD, Samples},
 };
 
 /// The runs of a case. A warm-up precedes them.
 pub const RUNS: usize = 5;
 /// The time after which a lost item or response fails its case.
 pub const PATIENCE: Duration = Duration::from_secs(20);
+/// The bytes that a producer sends between two checks of its window.
+pub const BATCH_BYTES: usize = 256 << 10;
 
 /// Gets a permit for each item that a topic's subscriber acknowledges.
 pub static ACKNOWLEDGED: Semaphore = Semaphore::const_new(0);
 
 type Call<C> = for<'a> fn(&'a mut C, &'a String) -> BoxFuture<'a, Result<()>>;
 
-/// The number of items that a consumer has received.
-#[derive(Clone, Default)]
-pub struct Received(Arc<AtomicU64>);
+/// The number of items that a consumer has received, in a file that both ends of a stream map.
+#[derive(Clone, Copy)]
+pub struct Received(&'static AtomicU64);
 
 impl Received {
-    pub fn add_one(&self) {
-        self.0.fetch_add(1, Relaxed);
+    /// Opens the count of the cell that has started this member.
+    pub fn of_parent() -> Result<Self> {
+        Self::open("..".as_ref())
+    }
+
+    fn open(dir: &Path) -> Result<Self> {
+        let file =
+            File::options().read(true).append(true).create(true).open(dir.join("received"))?;
+        let len = size_of::<AtomicU64>();
+        file.set_len(len as u64)?;
+
+        let (access, fd) = (libc::PROT_READ | libc::PROT_WRITE, file.as_raw_fd());
+        // SAFETY: the kernel chooses an unused address.
+        let page = unsafe { libc::mmap(ptr::null_mut(), len, access, libc::MAP_SHARED, fd, 0) };
+        ensure!(page != libc::MAP_FAILED, io::Error::last_os_error());
+
+        // SAFETY: the page is aligned and never unmapped, and both processes use it only as an atomic.
+        Ok(Self(unsafe { AtomicU64::from_ptr(page.cast()) }))
+    }
+
+    pub fn add(&self, items: u64) {
+        self.0.fetch_add(items, Relaxed);
     }
 
     async fn reaches(&self, count: u64) -> Result<()> {
@@ -54,31 +79,54 @@ impl Received {
     }
 }
 
+/// The result of one run.
+struct Run {
+    operations: u64,
+    rate: f64,
+    usage_at_end: Usage,
+}
+
+impl Run {
+    fn end(begun: Instant, operations: u64) -> Result<Self> {
+        let rate = operations as f64 / begun.elapsed().as_secs_f64();
+        Ok(Self { operations, rate, usage_at_end: Usage::now()? })
+    }
+}
+
+/// Returns the rates and the cost of the runs after the first, which is the warm-up.
+fn summarize(runs: &[Run]) -> Samples {
+    let (warm_up, measured) = (&runs[0], &runs[1..]);
+    let operations = measured.iter().map(|run| run.operations).sum();
+    let cost = runs[RUNS].usage_at_end.per_operation(warm_up.usage_at_end, operations);
+    Samples::Rates { rates: measured.iter().map(|run| run.rate).collect(), cost }
+}
+
 /// Returns the items received per second. `send` sends a payload so many times, one by one.
 ///
 /// At most 32 MiB and 60,000 items are under way. NATS drops what exceeds its buffers; the others would
 /// make the producer wait.
 pub async fn stream<P>(
-    span: Duration,
+    case: &Case,
     bytes: usize,
-    received: Received,
     mut producer: P,
     send: impl for<'a> Fn(&'a mut P, Bytes, u64) -> BoxFuture<'a, Result<()>>,
 ) -> Result<Samples> {
-    let (payload, batch) = (Bytes::from(vec![7; bytes]), ((256 << 10) / bytes) as u64);
+    let received = Received::open(&case.dir)?;
+    let (payload, batch) = (Bytes::from(vec![7; bytes]), (BATCH_BYTES / bytes) as u64);
     let window = ((32 << 20) / bytes as u64).min(60_000);
-    let (mut rates, mut sent) = (Vec::new(), 0);
+
+    let (mut runs, mut sent) = (Vec::new(), 0);
     for _ in 0..=RUNS {
         let (begun, before) = (Instant::now(), sent);
-        while begun.elapsed() < span {
+        while begun.elapsed() < case.span {
             sent += batch;
             received.reaches(sent.saturating_sub(window)).await?;
             send(&mut producer, payload.clone(), batch).await?;
         }
         received.reaches(sent).await?;
-        rates.push((sent - before) as f64 / begun.elapsed().as_secs_f64());
+        runs.push(Run::end(begun, sent - before)?);
     }
-    Ok(rates.split_off(1))
+    Ok(summarize(&runs))
 }
 
 /// Returns the calls per second of `in_flight` tasks, each with a clone of `client` and a key of its own.
@@ -89,7 +137,7 @@ pub async fn calls<C: Clone + Send + 'static>(
     client: C,
     call: Call<C>,
 ) -> Result<Samples> {
-    let mut rates = Vec::new();
+    let mut runs = Vec::new();
     for _ in 0..=RUNS {
         let begun = Instant::now();
         let tasks = (0..in_flight).map(|number| {
@@ -105,9 +153,9 @@ pub async fn calls<C: Clone + Send + 'static>(
         });
         let done = timeout(span + PATIENCE, try_join_all(tasks)).await.context("no response")??;
         let done: u64 = done.into_iter().sum::<Result<_>>()?;
-        rates.push(done as f64 / begun.elapsed().as_secs_f64());
+        runs.push(Run::end(begun, done)?);
     }
-    Ok(rates.split_off(1))
+    Ok(summarize(&runs))
 }
 
 /// Returns the items per second that pass through a topic. After each `push`, a task waits until
@@ -161,7 +209,7 @@ pub async fn latencies<C: Clone + Send + 'static>(
             written.unwrap_or(Ok(())).map(|()| scheduled.elapsed().as_secs_f64())
         }));
     }
-    try_join_all(writes).await?.into_iter().collect()
+    try_join_all(writes).await?.into_iter().collect::<Result<_>>().map(Samples::Latencies)
 }
 
 /// Returns a key that no earlier request had.

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use futures::{FutureExt, SinkExt, StreamExt};
 use mosaik::{
     Bytes, Network, SecretKey,
@@ -18,15 +18,21 @@ use mosaik::{
     inspect::Survey,
     iroh::EndpointAddr,
     network::NetworkBuilder,
+    streams::{Consumer, Producer},
 };
 
 use crate::{
     load::{self, Received},
-    server::{Cluster, Member, SETTLE, Server, failovers, ports},
+    server::{Cluster, Member, SETTLE, Server, failovers, ports, report_ready},
     workload::{Case, PAYLOAD, Samples, Storage, Workload},
 };
 
 type Store = Map<String, Bytes>;
+
+#[mosaik::data]
+struct VecItem {
+    data: Vec<u8>,
+}
 
 /// Keeps every item, as a stream of JetStream does.
 #[mosaik::group_state("results", quorum = 3)]
@@ -51,6 +57,8 @@ async fn items(item: Bytes);
 pub async fn measure(case: &Case) -> Result<Option<Samples>> {
     let samples = match case.workload {
         Workload::Stream { bytes } => stream(case, bytes).await,
+        Workload::SinkStream => sink_stream(case).await,
+        Workload::VecStream => vec_stream(case).await,
         Workload::Calls { in_flight } => calls(case, in_flight).await,
         Workload::Writes { storage, in_flight } => {
             let role = if storage == Storage::Disk { "disk" } else { "memory" };
@@ -88,7 +96,8 @@ pub async fn measure(case: &Case) -> Result<Option<Samples>> {
             })
             .await
         }
-        Workload::Latency => latencies(case).await,
+        Workload::Latency => latencies(case, "disk").await,
+        Workload::LatencyWithSnapshot => latencies_with_snapshot(case).await,
         Workload::OverLink(_) => unreachable!("a case has the inner workload"),
         Workload::Failover => failovers::<Members>(&case.dir).await,
     };
@@ -101,28 +110,57 @@ fn node(port: u16, bootstrap: Vec<EndpointAddr>) -> NetworkBuilder {
     builder.bind(SocketAddr::from(([127, 0, 0, 1], port)))
 }
 
-async fn pair() -> Result<[Network; 2]> {
-    let first = node(0, Vec::new()).build().await?;
-    Ok([node(0, vec![first.local().addr()]).build().await?, first])
+/// Starts a consumer or a handler, and a node in this process that knows its address.
+async fn start_peer(dir: &Path, role: &str) -> Result<(Server, Network)> {
+    let [port] = ports()?;
+    let peer = Member::start_one(dir, "mosaik", role, port).await?;
+    Ok((peer, node(0, addresses(&[port])).build().await?))
 }
 
 async fn stream(case: &Case, bytes: usize) -> Result<Samples> {
-    let [sending, receiving] = pair().await?;
-    let producer = sending.streams().producer::<Bytes>().with_stream_id("stream").build()?;
-    let mut items = receiving.streams().consumer::<Bytes>().with_stream_id("stream").build();
+    let (_consumer, network) = start_peer(&case.dir, "consumer").await?;
+    let producer = network.streams().producer::<Bytes>().with_stream_id("stream").build()?;
     producer.when().online().await;
-    let received = Received::default();
-    let counter = received.clone();
-    // It ends with its node.
-    tokio::spawn(async move {
-        while items.next().await.is_some() {
-            counter.add_one();
-        }
-    });
-    load::stream(case.span, bytes, received, producer, |producer, payload, count| {
+
+    load::stream(case, bytes, producer, |producer, payload, count| {
         async move {
             for _ in 0..count {
-                producer.send(payload.clone()).await?;
+                // On a `&mut`, the method call would choose `SinkExt::send`.
+                Producer::send(producer, payload.clone()).await?;
+            }
+            Ok(())
+        }
+        .boxed()
+    })
+    .await
+}
+
+async fn sink_stream(case: &Case) -> Result<Samples> {
+    let (_consumer, network) = start_peer(&case.dir, "consumer").await?;
+    let producer = network.streams().producer::<Bytes>().with_stream_id("stream").build()?;
+    producer.when().online().await;
+
+    load::stream(case, 64, producer, |producer, payload, count| {
+        async move {
+            for _ in 0..count {
+                SinkExt::send(producer, payload.clone()).await?;
+            }
+            Ok(())
+        }
+        .boxed()
+    })
+    .await
+}
+
+async fn vec_stream(case: &Case) -> Result<Samples> {
+    let (_consumer, network) = start_peer(&case.dir, "vec-consumer").await?;
+    let producer = network.streams().producer::<VecItem>().with_stream_id("stream").build()?;
+    producer.when().online().await;
+
+    load::stream(case, 1 << 10, producer, |producer, payload, count| {
+        async move {
+            for _ in 0..count {
+                Producer::send(producer, VecItem { data: payload.to_vec() }).await?;
             }
             Ok(())
         }
@@ -132,11 +170,10 @@ async fn stream(case: &Case, bytes: usize) -> Result<Samples> {
 }
 
 async fn calls(case: &Case, in_flight: usize) -> Result<Samples> {
-    let [calling, serving] = pair().await?;
-    let handler = serving.functions().handler::<Bytes, Bytes, ()>().with_function_id("echo");
-    let _handler = handler.serve(|request, _| ready(Ok(request)))?;
+    let (_handler, calling) = start_peer(&case.dir, "handler").await?;
     let caller = calling.functions().caller::<Bytes, Bytes, ()>().with_function_id("echo").build();
     caller.when().online().await;
+
     load::calls(case.span, in_flight, caller, |caller, _| {
         async move {
             ensure!(caller.call(PAYLOAD.into()).await? == PAYLOAD, "wrong response");
@@ -175,13 +212,18 @@ async fn pipeline(case: &Case, in_flight: usize) -> Result<Samples> {
     .await
 }
 
-async fn latencies(case: &Case) -> Result<Samples> {
-    let members = Members::start(&case.dir, "disk").await?;
-    let samples = load::latencies(case.span, members.client(), |client, key, value| {
+async fn latencies(case: &Case, role: &str) -> Result<Samples> {
+    let members = Members::start(&case.dir, role).await?;
+    load::latencies(case.span, members.client(), |client, key, value| {
         async move { Ok(client.insert(key, value.into()).await.map(drop)?) }.boxed()
-    });
-    let samples = samples.await?;
-    // By default one is due every 20,000 writes, which take 40 s.
+    })
+    .await
+}
+
+async fn latencies_with_snapshot(case: &Case) -> Result<Samples> {
+    let samples = latencies(case, "snapshots").await?;
+
+    // One is due every 20,000 writes, which take 40 s.
     ensure!(
         case.span.as_secs() < 60 || has_snapshot(&case.dir, case.span)?,
         "no snapshot was taken"
@@ -218,20 +260,58 @@ fn addresses(ports: &[u16]) -> Vec<EndpointAddr> {
     ports.iter().copied().enumerate().map(address).collect()
 }
 
-/// Holds its collections until the process is killed, and serves a function that writes to the map.
-pub async fn run(Member { role, number, ports }: Member) -> Result<()> {
+/// Plays its role until the process is killed.
+pub async fn run(Member { role, number, ports, .. }: Member) -> Result<()> {
     let mut others = addresses(&ports);
     others.remove(number);
     let mut builder = node(ports[number], others);
-    if role != "memory" {
+    if !["consumer", "vec-consumer", "handler", "memory"].contains(&role.as_str()) {
         builder = builder.data_dir("data").with_storage(groups::Storage::Disk);
     }
     let network = builder.with_secret_key(secret_key(number)).build().await?;
-    let store = Store::new_with_config(&network, "store", store_config());
+
+    match role.as_str() {
+        "consumer" => {
+            consume(network.streams().consumer::<Bytes>().with_stream_id("stream").build()).await
+        }
+        "vec-consumer" => {
+            consume(network.streams().consumer::<VecItem>().with_stream_id("stream").build()).await
+        }
+        "handler" => respond(network).await,
+        _ => hold_collections(network, &role, number).await,
+    }
+}
+
+async fn consume<D>(mut items: Consumer<D>) -> Result<()> {
+    let received = Received::of_parent()?;
+    report_ready()?;
+
+    while items.next().await.is_some() {
+        received.add(1);
+    }
+    bail!("the stream has ended")
+}
+
+async fn respond(network: Network) -> Result<()> {
+    let handler = network.functions().handler::<Bytes, Bytes, ()>().with_function_id("echo");
+    let _handler = handler.serve(|request, _| ready(Ok(request)))?;
+    report_ready()?;
+    pending().await
+}
+
+/// Holds the map and the collection of `role`, and serves a function that writes to the map.
+async fn hold_collections(network: Network, role: &str, number: usize) -> Result<()> {
+    let mut config = store_config();
+    if role == "snapshots" {
+        config = config.snapshot_every(20_000);
+    }
+    let store = Store::new_with_config(&network, "store", config);
+
     let _topic = (role == "topic").then(|| Topic::<Bytes>::new(&network, "topic"));
     let _locks = (role == "locks").then(|| Locks::<String>::new(&network, "locks"));
     let _results =
         (role == "pipeline").then(|| Results::join(&network, GroupKey::from_secret("results")));
+
     let handler = network.functions().handler::<(), (), ()>();
     let _handler = handler.with_function_id(probe(number)).serve(move |(), _| {
         store.insert("probe".into(), PAYLOAD.into()).map(|it| it.map(drop).map_err(drop))
@@ -253,7 +333,7 @@ struct Members {
 impl Members {
     async fn start(dir: &Path, role: &str) -> Result<Self> {
         let ports = ports::<3>()?;
-        let processes = Member::start_three(dir, role, &ports)?;
+        let processes = Member::start_three(dir, "mosaik", role, &ports)?;
         let network = node(0, addresses(&ports)).build().await?;
         let probes =
             [0, 1, 2].map(|at| network.functions().caller().with_function_id(probe(at)).build());

@@ -1,10 +1,10 @@
-//! NATS without TLS: one broker for streams and calls, and three with JetStream for all other rows.
+//! NATS with or without TLS: one broker for streams and calls, and three with JetStream for other rows.
 
 use std::{path::Path, time::Duration};
 
 use anyhow::{Context, Result, bail, ensure};
 use async_nats::{
-    Client, HeaderMap,
+    Client, ConnectOptions, HeaderMap,
     header::NATS_MESSAGE_ID,
     jetstream::{
         self,
@@ -17,23 +17,31 @@ use futures::{FutureExt, StreamExt, TryStreamExt};
 
 use crate::{
     load::{self, Received},
-    server::{SETTLE, Server, ports, wait_until_listening},
+    server::{
+        Member, SETTLE, Server, ports, report_ready, wait_until_listening, write_certificate,
+    },
     workload::{Case, PAYLOAD, Samples, Storage, Workload},
 };
 
-pub async fn measure(case: &Case) -> Result<Option<Samples>> {
+/// By default, JetStream acknowledges a write to a file before its fsync.
+const SYNC_CONFIG: &str = "jetstream { sync_interval: always }";
+const ROUTE_TLS_CONFIG: &str =
+    "cluster { tls { cert_file: '../cert.pem', key_file: '../key.pem', ca_file: '../cert.pem' } }";
+const CLIENT_TLS_ARGUMENTS: &str = "--tls --tlscert ../cert.pem --tlskey ../key.pem";
+
+pub async fn measure(case: &Case, tls: bool) -> Result<Option<Samples>> {
     let samples = match case.workload {
-        Workload::Stream { bytes } => stream(case, bytes).await,
-        Workload::Calls { in_flight } => calls(case, in_flight).await,
+        Workload::Stream { bytes } => stream(case, tls, bytes).await,
+        Workload::Calls { in_flight } => calls(case, tls, in_flight).await,
         Workload::Writes { storage, in_flight } => {
-            let (_servers, store) = start_store(&case.dir, storage).await?;
+            let (_servers, store) = start_store(&case.dir, tls, storage).await?;
             load::calls(case.span, in_flight, store, |store, key| {
                 async move { Ok(store.put(key, PAYLOAD.into()).await.map(drop)?) }.boxed()
             })
             .await
         }
         Workload::Reads { in_flight, is_weak: true } => {
-            let (_servers, store) = start_store(&case.dir, Storage::Memory).await?;
+            let (_servers, store) = start_store(&case.dir, tls, Storage::Memory).await?;
             for key in (0..in_flight).map(load::key) {
                 store.put(key, PAYLOAD.into()).await?;
             }
@@ -45,7 +53,8 @@ pub async fn measure(case: &Case) -> Result<Option<Samples>> {
             .await
         }
         Workload::Once { in_flight } => {
-            let (_servers, context) = start_jetstream(&case.dir, bucket(Storage::Disk)).await?;
+            let (_servers, context) =
+                start_jetstream(&case.dir, tls, bucket(Storage::Disk)).await?;
             load::calls(case.span, in_flight, context, |context, key| {
                 async move {
                     let (subject, mut headers) = (format!("$KV.bench.{key}"), HeaderMap::new());
@@ -57,10 +66,10 @@ pub async fn measure(case: &Case) -> Result<Option<Samples>> {
             })
             .await
         }
-        Workload::Topic { in_flight } => topic(case, in_flight).await,
-        Workload::Pipeline { in_flight } => pipeline(case, in_flight).await,
+        Workload::Topic { in_flight } => topic(case, tls, in_flight).await,
+        Workload::Pipeline { in_flight } => pipeline(case, tls, in_flight).await,
         Workload::Latency => {
-            let (_servers, store) = start_store(&case.dir, Storage::Disk).await?;
+            let (_servers, store) = start_store(&case.dir, tls, Storage::Disk).await?;
             load::latencies(case.span, store, |store, key, value| {
                 async move { Ok(store.put(key, value.into()).await.map(drop)?) }.boxed()
             })
@@ -71,26 +80,55 @@ pub async fn measure(case: &Case) -> Result<Option<Samples>> {
     samples.map(Some)
 }
 
-async fn start_broker(dir: &Path) -> Result<(Server, Client, Client)> {
-    let [port] = ports()?;
-    let server = Server::start(dir, "nats-server", &format!("-a 127.0.0.1 -p {port}"))?;
-    wait_until_listening(port).await?;
-    let address = format!("127.0.0.1:{port}");
-    Ok((server, async_nats::connect(&address).await?, async_nats::connect(&address).await?))
+/// Consumes or responds until the process is killed.
+pub async fn run(member: Member, tls: bool) -> Result<()> {
+    let client = connect("..".as_ref(), tls, member.ports[0]).await?;
+    let is_consumer = member.role == "consumer";
+    let mut messages = client.subscribe(if is_consumer { "stream" } else { "echo" }).await?;
+    // The broker has the subscription once it has handled a later request.
+    let _no_responders = client.request("nobody", PAYLOAD.into()).await;
+    let received = Received::of_parent()?;
+    report_ready()?;
+
+    while let Some(message) = messages.next().await {
+        if is_consumer {
+            received.add(1);
+        } else {
+            client.publish(message.reply.context("no subject")?, message.payload).await?;
+        }
+    }
+    bail!("the subscription has ended")
 }
 
-async fn stream(case: &Case, bytes: usize) -> Result<Samples> {
-    let (_server, producer, consumer) = start_broker(&case.dir).await?;
-    let (mut items, received) = (consumer.subscribe("stream").await?, Received::default());
-    // The broker has the subscription once it has handled a later request.
-    let _no_responders = consumer.request("nobody", PAYLOAD.into()).await;
-    let counter = received.clone();
-    let counting = tokio::spawn(async move {
-        while items.next().await.is_some() {
-            counter.add_one();
-        }
-    });
-    let samples = load::stream(case.span, bytes, received, producer, |producer, payload, count| {
+async fn connect(dir: &Path, tls: bool, port: u16) -> Result<Client> {
+    let mut options = ConnectOptions::new();
+    if tls {
+        options = options.require_tls(true).add_root_certificates(dir.join("cert.pem"));
+    }
+    Ok(options.connect(format!("127.0.0.1:{port}")).await?)
+}
+
+async fn start_server(dir: &Path, tls: bool, port: u16, arguments: &str) -> Result<Server> {
+    let tls_arguments = if tls { CLIENT_TLS_ARGUMENTS } else { "" };
+    let arguments = format!("-a 127.0.0.1 -p {port} {tls_arguments} {arguments}");
+    let server = Server::start(dir, "nats-server", &arguments)?;
+    wait_until_listening(port).await?;
+    Ok(server)
+}
+
+/// Starts a broker and a consumer or a handler, and connects to the broker.
+async fn start_broker(dir: &Path, tls: bool, role: &str) -> Result<([Server; 2], Client)> {
+    let [port] = ports()?;
+    write_certificate(dir)?;
+
+    let broker = start_server(&dir.join("broker"), tls, port, "").await?;
+    let member = Member::start_one(dir, if tls { "nats-tls" } else { "nats" }, role, port).await?;
+    Ok(([broker, member], connect(dir, tls, port).await?))
+}
+
+async fn stream(case: &Case, tls: bool, bytes: usize) -> Result<Samples> {
+    let (_servers, producer) = start_broker(&case.dir, tls, "consumer").await?;
+    load::stream(case, bytes, producer, |producer, payload, count| {
         async move {
             for _ in 0..count {
                 producer.publish("stream", payload.clone()).await?;
@@ -98,38 +136,26 @@ async fn stream(case: &Case, bytes: usize) -> Result<Samples> {
             Ok(())
         }
         .boxed()
-    });
-    let samples = samples.await;
-    counting.abort();
-    samples
+    })
+    .await
 }
 
-async fn calls(case: &Case, in_flight: usize) -> Result<Samples> {
-    let (_server, caller, handler) = start_broker(&case.dir).await?;
-    let mut requests = handler.subscribe("echo").await?;
-    let _no_responders = handler.request("nobody", PAYLOAD.into()).await;
-    let serving = tokio::spawn(async move {
-        while let Some(request) = requests.next().await {
-            handler.publish(request.reply.context("no subject")?, request.payload).await?;
-        }
-        anyhow::Ok(())
-    });
-    let samples = load::calls(case.span, in_flight, caller, |caller, _| {
+async fn calls(case: &Case, tls: bool, in_flight: usize) -> Result<Samples> {
+    let (_servers, caller) = start_broker(&case.dir, tls, "handler").await?;
+    load::calls(case.span, in_flight, caller, |caller, _| {
         async move {
             let response = caller.request("echo", PAYLOAD.into()).await?;
             ensure!(response.payload == PAYLOAD, "wrong response");
             Ok(())
         }
         .boxed()
-    });
-    let samples = samples.await;
-    serving.abort();
-    samples
+    })
+    .await
 }
 
-async fn topic(case: &Case, in_flight: usize) -> Result<Samples> {
+async fn topic(case: &Case, tls: bool, in_flight: usize) -> Result<Samples> {
     let config = stream::Config { name: "topic".into(), num_replicas: 3, ..Default::default() };
-    let (_servers, context) = start_jetstream(&case.dir, config).await?;
+    let (_servers, context) = start_jetstream(&case.dir, tls, config).await?;
     let config = pull::Config { durable_name: Some("subscriber".into()), ..Default::default() };
     let consumer = context.create_consumer_on_stream(config, "topic").await?;
     // A pull fails until this server has learned of the consumer's leader.
@@ -155,10 +181,10 @@ async fn topic(case: &Case, in_flight: usize) -> Result<Samples> {
 }
 
 /// A worker moves each item from one stream to another. Both drop duplicates by the item's id.
-async fn pipeline(case: &Case, in_flight: usize) -> Result<Samples> {
+async fn pipeline(case: &Case, tls: bool, in_flight: usize) -> Result<Samples> {
     let stream =
         |name: &str| stream::Config { name: name.into(), num_replicas: 3, ..Default::default() };
-    let (_servers, context) = start_jetstream(&case.dir, stream("items")).await?;
+    let (_servers, context) = start_jetstream(&case.dir, tls, stream("items")).await?;
     context.create_stream(stream("results")).await?;
     let config = pull::Config {
         durable_name: Some("worker".into()),
@@ -207,39 +233,39 @@ fn bucket(storage: Storage) -> stream::Config {
     }
 }
 
-async fn start_store(dir: &Path, storage: Storage) -> Result<(Vec<Server>, kv::Store)> {
-    let (servers, context) = start_jetstream(dir, bucket(storage)).await?;
+async fn start_store(dir: &Path, tls: bool, storage: Storage) -> Result<(Vec<Server>, kv::Store)> {
+    let (servers, context) = start_jetstream(dir, tls, bucket(storage)).await?;
     Ok((servers, context.get_key_value("bench").await?))
 }
 
 /// Starts three servers with a stream, and connects to the stream's leader.
 async fn start_jetstream(
     dir: &Path,
+    tls: bool,
     config: stream::Config,
 ) -> Result<(Vec<Server>, jetstream::Context)> {
-    // By default, JetStream acknowledges a write to a file before its fsync.
-    std::fs::write(dir.join("nats.conf"), "jetstream { sync_interval: always }")?;
+    let route_config = if tls { ROUTE_TLS_CONFIG } else { "" };
+    std::fs::write(dir.join("nats.conf"), format!("{SYNC_CONFIG}\n{route_config}\n"))?;
+    write_certificate(dir)?;
+
     let [a, b, c, routes @ ..] = ports::<6>()?;
     let (ports, routes) = ([a, b, c], routes.map(|port| format!("nats://127.0.0.1:{port}")));
     let mut servers = Vec::new();
     for (at, (port, route)) in ports.iter().zip(&routes).enumerate() {
         let arguments = format!(
-            "-n {at} -a 127.0.0.1 -p {port} -js -sd store --cluster_name bench --cluster {route} \
-             --routes {} -c ../nats.conf",
+            "-n {at} -js -sd store --cluster_name bench --cluster {route} --routes {} -c ../nats.conf",
             routes.join(",")
         );
-        servers.push(Server::start(&dir.join(at.to_string()), "nats-server", &arguments)?);
-        wait_until_listening(*port).await?;
+        servers.push(start_server(&dir.join(at.to_string()), tls, *port, &arguments).await?);
     }
-    let connect = async |member: usize| {
-        async_nats::connect(format!("127.0.0.1:{}", ports[member])).await.map(jetstream::new)
-    };
-    let context = connect(0).await?;
+
+    let context = jetstream::new(connect(dir, tls, ports[0]).await?);
     for _ in 0..60 {
         if let Ok(created) = context.create_stream(config.clone()).await
             && let Some(leader) = created.cached_info().cluster.clone().and_then(|it| it.leader)
         {
-            let mut context = connect(leader.parse()?).await?;
+            let mut context =
+                jetstream::new(connect(dir, tls, ports[leader.parse::<usize>()?]).await?);
             // The load generator decides when a write is late.
             context.set_timeout(2 * load::PATIENCE);
             tokio::time::sleep(SETTLE).await;

@@ -2,13 +2,10 @@
 
 use std::{fmt, path::PathBuf, time::Duration};
 
-use crate::load::PATIENCE;
+use crate::{load::PATIENCE, usage::Usage};
 
 /// The size of each request, response and value.
 pub const PAYLOAD: &[u8] = &[1; 64];
-
-/// The result of each run of a case: a rate per second, or the seconds of a failover or of a write.
-pub type Samples = Vec<f64>;
 
 #[derive(Clone, Copy, PartialEq)]
 pub enum Storage {
@@ -23,6 +20,10 @@ pub enum Workload {
     Stream {
         bytes: usize,
     },
+    /// A stream of 64 B through `SinkExt::send`, which flushes each item. Only for mosaik.
+    SinkStream,
+    /// A stream of structs with 1 KiB in a `Vec<u8>`, which both ends own. Only for mosaik.
+    VecStream,
     Calls {
         in_flight: usize,
     },
@@ -54,15 +55,19 @@ pub enum Workload {
     },
     /// The slowest writes on disk, at a fixed rate and with a large state.
     Latency,
+    /// The same, with a snapshot every 20,000 writes. Only for mosaik.
+    LatencyWithSnapshot,
     /// Another workload, with a round trip of 1 ms between any two of its clients and servers.
     OverLink(&'static Self),
     /// The time from a SIGKILL of the leader to the first write through one of the two other members.
     Failover,
 }
 
-pub const WORKLOADS: [Workload; 29] = [
+pub const WORKLOADS: [Workload; 32] = [
     Workload::Stream { bytes: 64 },
+    Workload::SinkStream,
     Workload::Stream { bytes: 1 << 10 },
+    Workload::VecStream,
     Workload::Stream { bytes: 64 << 10 },
     Workload::Calls { in_flight: 1 },
     Workload::Calls { in_flight: 32 },
@@ -86,6 +91,7 @@ pub const WORKLOADS: [Workload; 29] = [
     Workload::Locks { in_flight: 1 },
     Workload::Locks { in_flight: 64 },
     Workload::Latency,
+    Workload::LatencyWithSnapshot,
     Workload::OverLink(&Workload::Calls { in_flight: 1 }),
     Workload::OverLink(&Workload::Writes { storage: Storage::Memory, in_flight: 1 }),
     Workload::OverLink(&Workload::Writes { storage: Storage::Disk, in_flight: 1 }),
@@ -101,31 +107,65 @@ pub struct Case {
     pub dir: PathBuf,
 }
 
-impl Workload {
-    /// Formats the median, and half of the range as a share of it. For latencies, two percentiles.
-    pub fn format(self, mut samples: Samples) -> String {
-        samples.sort_by(f64::total_cmp);
-        if let Self::Latency = self {
-            let slowest = |one_in: usize| match samples[samples.len() - 1 - samples.len() / one_in]
-            {
-                seconds if seconds >= PATIENCE.as_secs_f64() => {
-                    format!("over {} s", PATIENCE.as_secs())
+/// The results of a case.
+pub enum Samples {
+    /// The operations per second of each run, and the mean cost of one operation.
+    Rates { rates: Vec<f64>, cost: Usage },
+    /// The seconds of each write.
+    Latencies(Vec<f64>),
+    /// The seconds of each failover.
+    Outages(Vec<f64>),
+}
+
+impl Samples {
+    pub fn format(self, shows_switches: bool) -> String {
+        match self {
+            Self::Rates { rates, cost } => {
+                let rate = format_median(rates, format_rate);
+                let mut text = format!("{rate}, {} µs", format_cost(cost.cpu_micros));
+                if shows_switches {
+                    text += &format!(", {} switches", format_cost(cost.switches));
                 }
-                seconds => format!("{:.1} ms", seconds * 1e3),
-            };
-            return format!("{} / {}", slowest(100), slowest(1000));
+                text
+            }
+            Self::Latencies(mut seconds) => {
+                seconds.sort_by(|a, b| b.total_cmp(a));
+                let slowest = |one_in: usize| format_latency(seconds[seconds.len() / one_in]);
+                format!("{} / {}", slowest(100), slowest(1000))
+            }
+            Self::Outages(seconds) => format_median(seconds, |median| format!("{median:.2} s")),
         }
-        let median = samples[samples.len() / 2];
-        let spread = 50.0 * (samples[samples.len() - 1] - samples[0]) / median;
-        let median = match self {
-            Self::Failover => format!("{median:.2} s"),
-            _ if median >= 1e6 => format!("{:.2} M", median / 1e6),
-            _ if median >= 1e5 => format!("{:.0} k", median / 1e3),
-            _ if median >= 1e3 => format!("{:.1} k", median / 1e3),
-            _ => format!("{median:.0}"),
-        };
-        format!("{median} ±{spread:.0}%")
     }
+}
+
+/// Formats the median, and half of the range as a share of it.
+fn format_median(mut values: Vec<f64>, format: fn(f64) -> String) -> String {
+    values.sort_by(f64::total_cmp);
+    let median = values[values.len() / 2];
+    let spread = 50.0 * (values[values.len() - 1] - values[0]) / median;
+    format!("{} ±{spread:.0}%", format(median))
+}
+
+fn format_rate(rate: f64) -> String {
+    match rate {
+        1e6.. => format!("{:.2} M", rate / 1e6),
+        1e5.. => format!("{:.0} k", rate / 1e3),
+        1e3.. => format!("{:.1} k", rate / 1e3),
+        _ => format!("{rate:.0}"),
+    }
+}
+
+/// Formats at least three significant digits, with at most four decimals.
+fn format_cost(cost: f64) -> String {
+    let decimals = (2.0 - cost.log10().floor()).clamp(0.0, 4.0) as usize;
+    format!("{cost:.decimals$}")
+}
+
+fn format_latency(seconds: f64) -> String {
+    if seconds >= PATIENCE.as_secs_f64() {
+        return format!("over {} s", PATIENCE.as_secs());
+    }
+    format!("{:.1} ms", seconds * 1e3)
 }
 
 impl fmt::Display for Workload {
@@ -133,6 +173,8 @@ impl fmt::Display for Workload {
         match *self {
             Self::Stream { bytes: bytes @ ..1024 } => write!(f, "stream, {bytes} B"),
             Self::Stream { bytes } => write!(f, "stream, {} KiB", bytes / 1024),
+            Self::SinkStream => f.write_str("stream, 64 B, as a sink"),
+            Self::VecStream => f.write_str("stream, 1 KiB in a Vec<u8>"),
             Self::Calls { in_flight } => write!(f, "calls, {in_flight} in flight"),
             Self::Writes { storage: Storage::Memory, in_flight } => {
                 write!(f, "writes in memory, {in_flight} in flight")
@@ -150,6 +192,7 @@ impl fmt::Display for Workload {
             Self::Pipeline { in_flight } => write!(f, "pipeline, {in_flight} in flight"),
             Self::Locks { in_flight } => write!(f, "lock and release, {in_flight} in flight"),
             Self::Latency => f.write_str("p99 / p99.9 of a write, 500 a second, 100 MB"),
+            Self::LatencyWithSnapshot => write!(f, "{}, with a snapshot", Self::Latency),
             Self::OverLink(workload) => write!(f, "1 ms link: {workload}"),
             Self::Failover => f.write_str("failover"),
         }

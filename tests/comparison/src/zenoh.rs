@@ -1,6 +1,6 @@
 //! Two Zenoh peers that are connected directly: over TCP without TLS, or over QUIC.
 
-use std::{path::Path, sync::Arc, time::Duration};
+use std::{future::pending, path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Error, Result, ensure};
 use futures::FutureExt;
@@ -8,7 +8,7 @@ use zenoh::{Config, Session, Wait, qos::CongestionControl::Block, query::Consoli
 
 use crate::{
     load::{self, Received},
-    server::ports,
+    server::{Member, Server, ports, report_ready, write_certificate},
     workload::{Case, PAYLOAD, Samples, Workload},
 };
 
@@ -16,27 +16,43 @@ use crate::{
 const DECLARED: Duration = Duration::from_millis(500);
 
 pub async fn measure(case: &Case, protocol: &str) -> Result<Option<Samples>> {
-    let [port] = ports()?;
-    let endpoints = format!("[\"{protocol}/127.0.0.1:{port}\"]");
-    let sessions = async {
-        write_certificate(&case.dir)?;
-        anyhow::Ok([
-            open(&case.dir, &endpoints, "[]").await?,
-            open(&case.dir, "[]", &endpoints).await?,
-        ])
-    };
-    // A session closes when it is dropped.
     match case.workload {
-        Workload::Stream { bytes } => stream(case, bytes, sessions.await?).await.map(Some),
-        Workload::Calls { in_flight } => calls(case, in_flight, sessions.await?).await.map(Some),
+        Workload::Stream { bytes } => stream(case, protocol, bytes).await.map(Some),
+        Workload::Calls { in_flight } => calls(case, protocol, in_flight).await.map(Some),
         _ => Ok(None),
     }
 }
 
-fn write_certificate(dir: &Path) -> Result<()> {
-    let signed = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()])?;
-    std::fs::write(dir.join("cert.pem"), signed.cert.pem())?;
-    Ok(std::fs::write(dir.join("key.pem"), signed.signing_key.serialize_pem())?)
+/// Consumes or responds until the process is killed. Callbacks are faster than Zenoh's channels.
+pub async fn run(member: Member, protocol: &str) -> Result<()> {
+    let session = open("..".as_ref(), &endpoints(protocol, member.ports[0]), "[]").await?;
+
+    if member.role == "consumer" {
+        let received = Received::of_parent()?;
+        let subscriber = session.declare_subscriber("stream").callback(move |_| received.add(1));
+        subscriber.background().await.map_err(Error::from_boxed)?;
+    } else {
+        let handler = session.declare_queryable("echo").callback(|query| {
+            // A missing response fails the call.
+            let _ = query.reply("echo", query.payload().cloned().unwrap_or_default()).wait();
+        });
+        handler.background().await.map_err(Error::from_boxed)?;
+    }
+
+    report_ready()?;
+    pending().await
+}
+
+/// Starts the other peer, and connects to it.
+async fn start_peer(dir: &Path, protocol: &str, role: &str) -> Result<(Server, Session)> {
+    let [port] = ports()?;
+    write_certificate(dir)?;
+    let peer = Member::start_one(dir, &format!("zenoh-{protocol}"), role, port).await?;
+    Ok((peer, open(dir, "[]", &endpoints(protocol, port)).await?))
+}
+
+fn endpoints(protocol: &str, port: u16) -> String {
+    format!("[\"{protocol}/127.0.0.1:{port}\"]")
 }
 
 async fn open(dir: &Path, listen: &str, connect: &str) -> Result<Session> {
@@ -57,16 +73,13 @@ async fn open(dir: &Path, listen: &str, connect: &str) -> Result<Session> {
     zenoh::open(config).await.map_err(Error::from_boxed)
 }
 
-/// The consumer counts in a callback, which is faster than Zenoh's channel.
-async fn stream(case: &Case, bytes: usize, [sending, receiving]: [Session; 2]) -> Result<Samples> {
-    let received = Received::default();
-    let counter = received.clone();
-    let subscriber = receiving.declare_subscriber("stream").callback(move |_| counter.add_one());
-    let _subscriber = subscriber.await.map_err(Error::from_boxed)?;
+async fn stream(case: &Case, protocol: &str, bytes: usize) -> Result<Samples> {
+    let (_consumer, sending) = start_peer(&case.dir, protocol, "consumer").await?;
     let producer = sending.declare_publisher("stream").congestion_control(Block);
     let producer = producer.await.map_err(Error::from_boxed)?;
     tokio::time::sleep(DECLARED).await;
-    load::stream(case.span, bytes, received, producer, |producer, payload, count| {
+
+    load::stream(case, bytes, producer, |producer, payload, count| {
         async move {
             for _ in 0..count {
                 producer.put(payload.clone()).await.map_err(Error::from_boxed)?;
@@ -78,15 +91,12 @@ async fn stream(case: &Case, bytes: usize, [sending, receiving]: [Session; 2]) -
     .await
 }
 
-async fn calls(case: &Case, in_flight: usize, [calling, serving]: [Session; 2]) -> Result<Samples> {
-    let handler = serving.declare_queryable("echo").callback(|query| {
-        // A missing response fails the call.
-        let _ = query.reply("echo", query.payload().cloned().unwrap_or_default()).wait();
-    });
-    let _handler = handler.await.map_err(Error::from_boxed)?;
+async fn calls(case: &Case, protocol: &str, in_flight: usize) -> Result<Samples> {
+    let (_handler, calling) = start_peer(&case.dir, protocol, "handler").await?;
     let caller = calling.declare_querier("echo").consolidation(ConsolidationMode::None);
     let caller = caller.congestion_control(Block).express(true).await.map_err(Error::from_boxed)?;
     tokio::time::sleep(DECLARED).await;
+
     load::calls(case.span, in_flight, Arc::new(caller), |caller, _| {
         async move {
             let replies = caller.get().payload(PAYLOAD).await.map_err(Error::from_boxed)?;
