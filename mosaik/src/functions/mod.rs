@@ -147,6 +147,20 @@ impl Functions {
             }
         });
 
+        let known = Arc::downgrade(&registry);
+        transport.serve(StreamKind::KeptCalls, move |link, send, recv| {
+            let known = known.clone();
+            async move {
+                let (known, caller) = (&known, &link.peer());
+                let serve = |exchange| async move {
+                    if let Some(registry) = known.upgrade() {
+                        registry.handle_call(caller, exchange).await;
+                    }
+                };
+                link.serve_kept((send, recv), serve).await;
+            }
+        });
+
         Self(Arc::new(FunctionsState {
             liveness: HandlerLiveness::start(&transport, &discovery, &tasks),
             transport,

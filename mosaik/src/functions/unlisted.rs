@@ -155,6 +155,17 @@ impl HandlerPool {
         &self,
         id: FunctionId,
     ) -> PeerCaller<Req, Res, E> {
+        PeerCaller(Arc::new(self.caller_state::<Req, Res, E>(id)), PhantomData)
+    }
+
+    /// Like [`Self::caller`], for frequent and short calls, which share a few streams.
+    pub(crate) fn session_caller(&self, id: FunctionId) -> PeerCaller<Bytes, Bytes, ()> {
+        let mut core = self.caller_state::<Bytes, Bytes, ()>(id);
+        core.keeps_streams = true;
+        PeerCaller(Arc::new(core), PhantomData)
+    }
+
+    fn caller_state<Req: Sent, Res: Sent, E: Sent>(&self, id: FunctionId) -> CallerState {
         let name = self.name.clone();
         let candidates = self.candidates.clone();
         let mut core =
@@ -162,7 +173,7 @@ impl HandlerPool {
         core.validators.clone_from(&self.validators);
         // A query without its filter is another query.
         core.fidelity = Fidelity::Lossless;
-        PeerCaller(Arc::new(core), PhantomData)
+        core
     }
 
     /// Like [`Self::caller`], for a function with this fingerprint whose types this program lacks.

@@ -66,6 +66,9 @@ pub struct NodeReport {
     /// The groups and collections of which it is a client.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub clients: BTreeMap<GroupId, ClientReport>,
+    /// The peers to which it has a lane over TCP, at most 256.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub tcp_peers: Vec<PeerId>,
 }
 
 /// The health of a node.
@@ -110,6 +113,8 @@ pub(super) struct ReportExtension {
     roles: BoundedList<RoleReport, MAX_ROLES>,
     #[serde(deserialize_with = "schema::or_default")]
     clients: BTreeMap<GroupId, ClientReport>,
+    #[serde(deserialize_with = "schema::or_default")]
+    tcp_peers: Vec<PeerId>,
 }
 
 /// A list with a limit, since its elements take far more memory than bytes.
@@ -148,6 +153,7 @@ impl ReportExtension {
             pipelines: BoundedList(report.pipelines.clone()),
             roles: BoundedList(report.roles.clone()),
             clients: report.clients.clone(),
+            tcp_peers: report.tcp_peers.clone(),
             members: report.members.iter().filter_map(|member| member.health.clone()).collect(),
             handler_errors: report.handlers.iter().filter_map(|handler| handler.errors).collect(),
             upgrades: report.members.iter().filter_map(upgrade).collect(),
@@ -191,6 +197,7 @@ impl ReportExtension {
             pipelines: self.pipelines.0,
             roles: self.roles.0,
             clients: self.clients,
+            tcp_peers: self.tcp_peers,
             ..report
         }
     }

@@ -231,6 +231,16 @@ impl NetworkBuilder {
         self
     }
 
+    /// Sets whether streams, replication and the requests of a group's clients travel by TLS over TCP,
+    /// which takes less CPU time than QUIC. Default: false.
+    ///
+    /// The node then also listens on TCP, on the numbers of its UDP ports. It keeps to QUIC with a peer
+    /// that lacks the setting, that is reached through a relay, or whose TCP port does not respond.
+    pub fn with_tcp_lanes(mut self, is_used: bool) -> Self {
+        self.config.tcp_lanes = is_used;
+        self
+    }
+
     /// Sets whether admitted peers may [inspect](crate::inspect) this node. Default: true.
     ///
     /// They then learn the names of its streams, functions, groups and collections. A collection's

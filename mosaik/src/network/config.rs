@@ -67,6 +67,8 @@ pub struct NetworkConfig {
     pub groups: groups::ConfigBuilder,
     /// True if admitted peers may [inspect](crate::inspect) this node. Default true.
     pub inspection: bool,
+    /// True if streams, replication and the requests of clients may travel over TCP.
+    pub tcp_lanes: bool,
     /// The address of the Prometheus exporter. Default: no exporter.
     #[cfg(feature = "prometheus")]
     pub prometheus_addr: Option<SocketAddr>,
@@ -102,6 +104,7 @@ impl Default for NetworkConfig {
             streams: streams::ConfigBuilder::default(),
             groups: groups::ConfigBuilder::default(),
             inspection: true,
+            tcp_lanes: false,
             #[cfg(feature = "prometheus")]
             prometheus_addr: None,
             shutdown_timeout: Shutdown::DEFAULT_LIMIT,

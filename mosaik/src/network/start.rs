@@ -546,6 +546,7 @@ fn options(config: &NetworkConfig, secret_key: &SecretKey) -> EndpointOptions {
         bind: config.addresses.clone(),
         advertise: config.advertise.clone(),
         internet,
+        tcp_lanes: config.tcp_lanes,
     }
 }
 

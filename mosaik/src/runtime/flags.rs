@@ -130,6 +130,19 @@ pub(crate) struct MosaikFlags {
     )]
     pub(crate) relay: Vec<Relay>,
 
+    /// Carry streams and replication over TCP to peers that do too, which is faster; listens on the
+    /// number of the UDP port [env: MOSAIK_TCP_LANES=true]
+    #[arg(
+        long,
+        id = "mosaik-tcp-lanes",
+        value_name = "BOOL",
+        value_parser = switch,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true"
+    )]
+    pub(crate) tcp_lanes: Option<bool>,
+
     /// Address server that replaces those of iroh: this node publishes its addresses there and
     /// looks up peers; may be repeated [env: MOSAIK_ADDRESS_SERVER, separated by commas]
     #[arg(

@@ -1,14 +1,15 @@
 //! The accept loop: bounds concurrent handshakes and routes each connection to its lane.
 
-use std::{sync::Arc, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
 use tokio::{
+    net::TcpStream,
     sync::Semaphore,
     time::{Instant, sleep, timeout},
 };
 
 use super::{
-    Transport,
+    Link, Transport,
     close::CloseReason,
     config::Config,
     connection::{Connection, LaneKind, SideLaneKind},
@@ -16,8 +17,10 @@ use super::{
     handshakes::{HandshakeLimiter, HandshakePermit},
     hello::{ConnectionTag, HelloRole},
     iroh::IrohIncoming,
+    lane::LaneConnection,
     session::greet,
     stream::SendStream,
+    tcp::TcpEndpoint,
 };
 use crate::id::PeerId;
 
@@ -29,6 +32,9 @@ const MAX_ID_REQUESTS: usize = 16;
 
 /// The time after which such a handshake is dropped: before QUIC would send the response again.
 const ID_RESPONSE_TIME: Duration = Duration::from_millis(250);
+
+/// The pause after a failure to accept over TCP, such as a lack of file descriptors.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// Accepts connections until the endpoint closes.
 pub(super) async fn accept_connections(transport: Transport) {
@@ -165,10 +171,57 @@ async fn accept_side(
     match redeemed {
         Some((link, mut confirm)) => {
             confirm.finish();
-            link.serve_lane(side, transport, connection).await;
+            link.serve_lane(side, transport, LaneConnection::Quic(connection)).await;
         }
         None => refuse_connection(transport, &connection, CloseReason::ProtocolViolation),
     }
+}
+
+/// Accepts side lanes over TCP. Their handshakes have their own permits, so they never keep out a peer.
+pub(super) async fn accept_tcp_lanes(transport: Transport, endpoint: Arc<TcpEndpoint>) {
+    let handshakes = HandshakeLimiter::new(transport.0.config.max_handshakes);
+    loop {
+        let (socket, source) = match endpoint.accept().await {
+            Ok(accepted) => accepted,
+            Err(error) => {
+                tracing::debug!(%error, "a TCP connection was not accepted");
+                transport.0.counts.refused(CloseReason::Failed);
+                sleep(ACCEPT_PAUSE).await;
+                continue;
+            }
+        };
+        let Some(permit) = handshakes.admit(Some(source.ip()), Instant::now()) else {
+            transport.0.counts.refused(CloseReason::NoCapacity);
+            continue;
+        };
+
+        let (this, endpoint) = (transport.clone(), endpoint.clone());
+        transport.0.tasks.spawn("transport.incoming", async move {
+            let admission = admit_tcp_lane(&this, &endpoint, socket);
+            let admitted = permit.during(timeout(this.0.config.hello_timeout, admission)).await;
+            drop(permit);
+
+            match admitted.and_then(Result::ok).unwrap_or(Err(CloseReason::Timeout)) {
+                Ok((link, side, lane)) => link.serve_lane(side, &this, lane).await,
+                Err(reason) => this.0.counts.refused(reason),
+            }
+        });
+    }
+}
+
+async fn admit_tcp_lane(
+    transport: &Transport,
+    endpoint: &TcpEndpoint,
+    socket: TcpStream,
+) -> Result<(Link, SideLaneKind, LaneConnection), CloseReason> {
+    let failed = |_: io::Error| CloseReason::Failed;
+    let handshake = endpoint.handshake(socket).await.map_err(failed)?;
+    transport.0.counts.opened();
+
+    let side = handshake.side;
+    let link = transport.0.tokens.redeem(&handshake.token, side, &handshake.peer);
+    let link = link.ok_or(CloseReason::ProtocolViolation)?;
+    Ok((link, side, LaneConnection::Tcp(handshake.confirm().await.map_err(failed)?)))
 }
 
 fn refuse_connection(transport: &Transport, connection: &Connection, reason: CloseReason) {

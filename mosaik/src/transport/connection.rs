@@ -1,6 +1,9 @@
 //! A connection between two endpoints, over either backend.
 
-use std::{net::IpAddr, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
 
 use super::{
     close::CloseReason,
@@ -192,6 +195,14 @@ impl Connection {
     pub(super) fn accepted_at(&self) -> Option<IpAddr> {
         match self {
             Self::Iroh(conn) => conn.accepted_at(),
+            Self::Sim(_) => None,
+        }
+    }
+
+    /// The peer's address on the path in use, unless that leads through a relay.
+    pub(super) fn direct_address(&self) -> Option<SocketAddr> {
+        match self {
+            Self::Iroh(conn) => conn.direct_address(),
             Self::Sim(_) => None,
         }
     }

@@ -61,6 +61,12 @@ pub(crate) enum StreamError {
     Closed,
 }
 
+impl From<StreamError> for OpenError {
+    fn from(error: StreamError) -> Self {
+        Self::Lost(error.reason().unwrap_or(CloseReason::UnexpectedClose))
+    }
+}
+
 impl StreamError {
     /// The reason that came from the other side, if one did.
     pub(crate) fn reason(&self) -> Option<CloseReason> {

@@ -1,8 +1,8 @@
-//! The transport's decoders: message frames, the hello, lane signals.
+//! The transport's decoders: message frames, the hello, lane signals, and the records of TCP lanes.
 
 use bytes::{Bytes, BytesMut};
 
-use super::{connection::SideLaneKind, hello, message, slots};
+use super::{connection::SideLaneKind, hello, message, slots, tcp};
 use crate::{
     schema::{self, fuzzing::encoded},
     test_hooks::decoder::Decoder,
@@ -37,7 +37,11 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     .sample([1, 7, 0, 0, 0, 0, 0, 0, 0])
     .sample([1, 255, 255, 255, 255, 255, 255, 255, 255]);
 
-    vec![messages, hello, signals, headers]
+    let records = Decoder::new("transport/record", |bytes| tcp::decode_all(bytes, 7).is_ok())
+        .sample([4, 0x0a, 2, 1, 7])
+        .sample([0x80, 0, 0, 6, 0x0e, 2, 9, 2, 7, 7, 0x40, 3, 0x11, 2, 63]);
+
+    vec![messages, hello, signals, headers, records]
 }
 
 /// Prefixes a message with its length, as on a stream.

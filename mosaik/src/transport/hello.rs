@@ -29,10 +29,11 @@ use crate::id::{NetworkId, PeerId};
 /// mismatch does not refuse the peer. When a higher protocol changes, both its version and this one
 /// take the next number.
 pub(crate) const VERSION: u32 = 4;
-/// The bits of each [`Capability`].
+/// The bits of each [`Capability`] that needs no setting.
 pub(super) const CAPABILITIES: u64 = Capability::LastingRequests as u64
     | Capability::CallTypes as u64
-    | Capability::StreamCredit as u64;
+    | Capability::StreamCredit as u64
+    | Capability::KeptCalls as u64;
 /// Maximum size of an unauthenticated peer's opening, normally about 100 bytes. A larger one closes
 /// the connection with `ProtocolViolation`.
 const OPENING_LIMIT: usize = 4 * 1024;
@@ -79,6 +80,10 @@ pub(crate) enum Capability {
     CallTypes = 2,
     /// The caller of a function grants credit for its stream of responses.
     StreamCredit = 4,
+    /// The node serves `StreamKind::KeptCalls`.
+    KeptCalls = 8,
+    /// The node accepts side lanes over TCP, on the numbers of its UDP ports.
+    TcpLanes = 16,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -178,6 +183,7 @@ pub(crate) struct Clocks {
 pub(super) struct HelloClaim {
     pub(super) peer: PeerId,
     pub(super) version: u32,
+    /// Those that both ends have.
     pub(super) capabilities: u64,
     pub(super) tag: ConnectionTag,
     pub(super) start: u64,
@@ -200,6 +206,7 @@ pub(super) struct HelloContext<'a> {
     pub(super) me: PeerId,
     pub(super) start: u64,
     pub(super) clock_ms: i64,
+    pub(super) capabilities: u64,
     pub(super) key: &'a NetworkKey,
     pub(super) keyring: &'a Keyring,
     pub(super) registry: &'a dyn ConnectionRegistry,
@@ -338,7 +345,7 @@ impl HelloExchange<'_> {
         let binding = self.conn.channel_binding(Binding::Hello);
         HelloOpening {
             version: VERSION,
-            capabilities: CAPABILITIES,
+            capabilities: self.party.capabilities,
             start: self.party.start,
             clock_ms: self.party.clock_ms,
             holds: self.party.registry.holds(&peer),
@@ -372,7 +379,7 @@ impl HelloExchange<'_> {
         HelloClaim {
             peer: self.conn.remote_id(),
             version: opening.version,
-            capabilities: opening.capabilities,
+            capabilities: opening.capabilities & self.party.capabilities,
             tag: tag_of(self.conn),
             start: opening.start,
             holds: opening.holds,

@@ -26,10 +26,12 @@ pub(crate) enum StreamKind {
     Group = 8,
     /// An operator's request.
     Inspect = 9,
+    /// One call after the other; see `kept.rs`.
+    KeptCalls = 10,
 }
 
 impl StreamKind {
-    pub(crate) const ALL: [Self; 9] = [
+    pub(crate) const ALL: [Self; 10] = [
         Self::Gossip,
         Self::Sync,
         Self::Subscribe,
@@ -39,6 +41,7 @@ impl StreamKind {
         Self::Call,
         Self::Group,
         Self::Inspect,
+        Self::KeptCalls,
     ];
 
     pub(super) fn from_byte(byte: u8) -> Option<Self> {
@@ -52,7 +55,7 @@ impl StreamKind {
         match self {
             Self::Gossip | Self::Sync => 8,
             Self::Discovery => 16,
-            Self::Inspect => 32,
+            Self::Inspect | Self::KeptCalls => 32,
             Self::Subscribe => 4096,
             Self::Call | Self::Group => 1024,
             // One per group, and a second during a simultaneous open or a reopen.

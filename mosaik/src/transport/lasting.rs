@@ -71,7 +71,7 @@ impl Exchange {
     pub(crate) fn accept_lasting(&self) -> Option<OwnedSemaphorePermit> {
         let lasting = &self.link().0.lasting;
         let served = match self.kind() {
-            StreamKind::Call => &lasting.calls_served,
+            StreamKind::Call | StreamKind::KeptCalls => &lasting.calls_served,
             _ => &lasting.others_served,
         };
         let permit = served.clone().try_acquire_owned().ok()?;

@@ -24,6 +24,7 @@ use super::{
     connection::{Binding, Connection, SideLaneKind},
     error::OpenError,
     hello::{Capability, Clocks, ConnectionTag, HelloClaim, LaneSignal},
+    kept::IdleStreams,
     lasting::LastingRequests,
     side::SideLane,
     stream::{RecvStream, SendStream},
@@ -56,6 +57,9 @@ pub(super) struct LinkState {
     /// The quotas for streams that this side opens.
     pub(super) shares: StreamQuotas,
     pub(super) lasting: LastingRequests,
+    /// The quotas for streams that the peer opens.
+    pub(super) peer_shares: StreamQuotas,
+    pub(super) idle_streams: IdleStreams,
     /// One bit for each [`StreamKind`] whose exhausted quota has been logged.
     logged_quotas: AtomicU64,
     open_timeout: Duration,
@@ -92,6 +96,8 @@ impl Link {
             batcher: PacketBatcher::default(),
             shares: StreamQuotas::new(),
             lasting: LastingRequests::default(),
+            peer_shares: StreamQuotas::new(),
+            idle_streams: IdleStreams::default(),
             logged_quotas: AtomicU64::new(0),
             open_timeout,
         }))
@@ -106,7 +112,7 @@ impl Link {
         self.0.claim.version
     }
 
-    /// Returns true if the peer has announced this capability.
+    /// Returns true if both ends have announced this capability.
     pub(crate) fn supports(&self, capability: Capability) -> bool {
         self.0.claim.capabilities & capability as u64 != 0
     }
@@ -152,9 +158,7 @@ impl Link {
     ) -> Result<(SendStream, RecvStream), OpenError> {
         let (mut send, recv) = self.open_untagged(kind).await?;
         let kind = Bytes::copy_from_slice(&[kind as u8]);
-        send.write_all_chunks(&mut [kind]).await.map_err(|error| {
-            OpenError::Lost(error.reason().unwrap_or(CloseReason::UnexpectedClose))
-        })?;
+        send.write_all_chunks(&mut [kind]).await?;
         Ok((send, recv))
     }
 

@@ -9,6 +9,7 @@ use super::{
     Clocks, Link, Transport, VERSION,
     connection::{Connection, SideLaneKind},
     hello::{CAPABILITIES, ConnectionTag, HelloClaim},
+    lane::LaneConnection,
     session::accept_streams,
     sim::{SimConfig, SimConnection, SimNet},
 };
@@ -36,7 +37,7 @@ pub(super) fn open_loopback(transport: &Transport) -> Link {
         Link::new(claim.clone(), control, None, signals, tokens, transport.0.config.dial_timeout)
     });
 
-    let [near_bulk, far_bulk] = lane();
+    let [near_bulk, far_bulk] = lane().map(LaneConnection::Quic);
 
     let this = transport.clone();
     let link = near.clone();

@@ -236,6 +236,11 @@ impl MessageReader {
         }
     }
 
+    /// Waits for the first bytes of a message. Returns false if the stream ends or fails. Cancel safe.
+    pub(super) async fn has_more(&mut self) -> bool {
+        !self.arrived.is_empty() || poll_fn(|cx| self.poll_more(cx)).await.unwrap_or(false)
+    }
+
     /// Returns false if the stream has ended between two messages.
     fn poll_more(&mut self, cx: &mut Context<'_>) -> Poll<Result<bool, MessageError>> {
         if self.arrived.is_empty() {

@@ -14,6 +14,9 @@ pub(super) struct TransportCounters {
     opened: AtomicU64,
     refused: Reasons,
     streams_refused: Reasons,
+    /// The bytes of TCP lanes, before encryption.
+    tcp_sent: AtomicU64,
+    tcp_received: AtomicU64,
 }
 
 impl TransportCounters {
@@ -25,6 +28,14 @@ impl TransportCounters {
     /// Counts a connection that was refused, or closed for a protocol violation.
     pub(super) fn refused(&self, reason: CloseReason) {
         self.refused.count(reason.name());
+    }
+
+    pub(super) fn tcp_sent(&self, bytes: usize) {
+        self.tcp_sent.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    pub(super) fn tcp_received(&self, bytes: usize) {
+        self.tcp_received.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
     /// A stream of an admitted peer was refused.
@@ -67,8 +78,12 @@ impl Metered for TransportMeter {
                 &socket.recv_data_relay,
                 &socket.recv_data_custom,
             ];
-            sample.add(&telemetry::EGRESS_BYTES, sent.iter().map(|bytes| bytes.get()).sum());
-            sample.add(&telemetry::INGRESS_BYTES, received.iter().map(|bytes| bytes.get()).sum());
+            let sent: u64 = sent.iter().map(|bytes| bytes.get()).sum();
+            let received: u64 = received.iter().map(|bytes| bytes.get()).sum();
+
+            let TransportCounters { tcp_sent, tcp_received, .. } = &*self.counts;
+            sample.add(&telemetry::EGRESS_BYTES, sent + tcp_sent.load(Ordering::Relaxed));
+            sample.add(&telemetry::INGRESS_BYTES, received + tcp_received.load(Ordering::Relaxed));
         }
     }
 }

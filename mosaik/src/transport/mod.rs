@@ -1,7 +1,7 @@
 //! Connections between peers: admission, lanes and streams.
 //!
 //! Everything above this module sees admitted peers ([`Link`]) and their streams; it neither
-//! knows nor can tell whether bytes travel by QUIC (`iroh`) or in memory (`sim`).
+//! knows nor can tell whether bytes travel by QUIC (`iroh`), by TCP (`tcp`) or in memory (`sim`).
 
 use std::{
     collections::HashMap,
@@ -42,8 +42,10 @@ pub(crate) mod fuzzing;
 mod handshakes;
 mod hello;
 mod iroh;
+mod kept;
 mod keyring;
 mod kind;
+mod lane;
 mod lasting;
 mod link;
 mod log;
@@ -58,6 +60,7 @@ mod side;
 pub(crate) mod sim;
 mod slots;
 mod stream;
+mod tcp;
 #[cfg(test)]
 mod tests;
 mod tokens;
@@ -94,6 +97,7 @@ use self::{
     kind::StreamQuotas,
     meter::{TransportCounters, TransportMeter},
     peers::ConnectionTable,
+    tcp::TcpEndpoint,
     tokens::Tokens,
 };
 
@@ -112,6 +116,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Extra time, after the peers have acknowledged the close, for connections that are not yet
 /// admitted and for unanswered dials. The remaining ones time out at the peers.
 const LAST_WORDS: Duration = Duration::from_millis(10);
+/// The attempts to get a random UDP port whose number is also free for TCP.
+const BIND_ATTEMPTS: u32 = 8;
 
 /// Tracks the hellos in progress.
 #[derive(Debug, Default)]
@@ -179,6 +185,8 @@ struct TransportState {
     clock: Clock,
     tasks: Tasks,
     endpoint: Endpoint,
+    /// `None` without [`EndpointOptions::tcp_lanes`], and in a simulation.
+    tcp: Option<Arc<TcpEndpoint>>,
     counts: Arc<TransportCounters>,
     peers: Mutex<ConnectionTable>,
     dials: Mutex<HashMap<PeerId, dial::PendingDial>>,
@@ -199,17 +207,43 @@ impl Transport {
         parts: TransportSetup,
         options: EndpointOptions,
     ) -> Result<Self, BindError> {
-        let endpoint = iroh::IrohEndpoint::bind(options, &parts.config, &parts.tasks).await?;
-        Ok(Self::new(parts, Endpoint::Iroh(endpoint)))
+        let TransportSetup { config, secret_key, tasks, .. } = &parts;
+        let counts = Arc::<TransportCounters>::default();
+        let has_fixed_ports = options.bind.iter().any(|address| address.port() != 0);
+        let mut attempts_left = if has_fixed_ports { 1 } else { BIND_ATTEMPTS };
+
+        loop {
+            let endpoint = iroh::IrohEndpoint::bind(options.clone(), config, tasks).await?;
+            let bind_tcp = || {
+                let addresses = endpoint.inner().bound_sockets();
+                let idle = config.idle_timeout;
+                TcpEndpoint::bind(&addresses, secret_key, idle, counts.clone(), tasks.clone())
+            };
+            let error = match options.tcp_lanes.then(bind_tcp).transpose() {
+                Ok(tcp) => return Ok(Self::new(parts, Endpoint::Iroh(endpoint), tcp, counts)),
+                Err(error) => error,
+            };
+
+            endpoint.close().await;
+            attempts_left -= 1;
+            if attempts_left == 0 {
+                return Err(BindError::Bind(error.to_string()));
+            }
+        }
     }
 
     /// A node on a simulated network.
     pub(crate) fn simulated(parts: TransportSetup, net: &sim::SimNet) -> Self {
         let endpoint = sim::SimEndpoint::bind(parts.secret_key.public(), net.clone());
-        Self::new(parts, Endpoint::Sim(endpoint))
+        Self::new(parts, Endpoint::Sim(endpoint), None, Arc::default())
     }
 
-    fn new(parts: TransportSetup, endpoint: Endpoint) -> Self {
+    fn new(
+        parts: TransportSetup,
+        endpoint: Endpoint,
+        tcp: Option<TcpEndpoint>,
+        counts: Arc<TransportCounters>,
+    ) -> Self {
         Self(Arc::new(TransportState {
             id: parts.secret_key.public(),
             start: watch::Sender::new(parts.start),
@@ -224,7 +258,8 @@ impl Transport {
             clock: parts.clock,
             tasks: parts.tasks,
             endpoint,
-            counts: Arc::default(),
+            tcp: tcp.map(Arc::new),
+            counts,
             peers: Mutex::default(),
             dials: Mutex::default(),
             dial_permits: Semaphore::new(MAX_DIALS),
@@ -368,6 +403,9 @@ impl Transport {
     pub(crate) async fn close(&self) {
         let connections = self.0.peers.lock().connections();
         self.close_links(CloseReason::GracefulShutdown);
+        if let Some(tcp) = &self.0.tcp {
+            tcp.close();
+        }
 
         let acknowledged = async {
             for connection in &connections {
@@ -391,6 +429,9 @@ impl Transport {
         if self.iroh_endpoint().is_some() {
             let changes = address_change::follow_address_changes(self.clone());
             self.0.tasks.spawn("transport.address_changes", changes);
+        }
+        if let Some(tcp) = self.0.tcp.clone() {
+            self.0.tasks.spawn("transport.accept_tcp", accept::accept_tcp_lanes(self.clone(), tcp));
         }
         self.0.tasks.spawn("transport.accept", accept::accept_connections(self.clone()));
     }

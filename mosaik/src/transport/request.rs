@@ -1,4 +1,4 @@
-//! A request and its response, on a stream of their own.
+//! A request and its response, on a stream of their own or on a kept one.
 //!
 //! The peer may refuse a request with a reason. Dropping the future cancels the request, and the
 //! peer stops working on it.
@@ -15,6 +15,7 @@ use super::{
     BulkSlot, Link, StreamKind,
     close::CloseReason,
     error::{MessageError, OpenError, StreamError},
+    kept::{IdleStream, IdleStreams},
     link::LinkGuard,
     message::{MessageHead, MessageReader, MessageWriter, put_length},
     stream::{RecvStream, SendStream},
@@ -143,6 +144,8 @@ pub(crate) struct Exchange {
     reader: MessageReader,
     /// Messages buffered until the next flush.
     unsent: BytesMut,
+    /// Takes a kept stream back when the exchange is concluded.
+    keeper: Option<IdleStreams>,
 }
 
 impl Exchange {
@@ -156,7 +159,15 @@ impl Exchange {
         let short_bytes = if kind == StreamKind::Discovery { usize::MAX } else { SHORT_BYTES };
         let reader = MessageReader::new(recv, 0);
         let unsent = BytesMut::new();
-        Self { kind, link, short_bytes, send, reader, unsent }
+        Self { kind, link, short_bytes, send, reader, unsent, keeper: None }
+    }
+
+    /// Wraps a kept stream for its next call.
+    pub(super) fn kept(link: Link, stream: IdleStream, keeper: IdleStreams) -> Self {
+        let IdleStream { send, reader } = stream;
+        let kind = StreamKind::KeptCalls;
+        let unsent = BytesMut::new();
+        Self { kind, link, short_bytes: SHORT_BYTES, send, reader, unsent, keeper: Some(keeper) }
     }
 
     pub(crate) fn link(&self) -> &Link {
@@ -178,7 +189,9 @@ impl Exchange {
         request: Bytes,
     ) -> Result<(), RequestError> {
         self.unsent.reserve(FIRST_BYTES);
-        self.unsent.extend_from_slice(&[self.kind as u8]);
+        if self.keeper.is_none() {
+            self.unsent.extend_from_slice(&[self.kind as u8]);
+        }
         if let Some(head) = head {
             self.push_short(head);
         }
@@ -332,6 +345,9 @@ impl Exchange {
 
     /// Finishes a request after its response. Dropping it earlier would signal cancellation.
     pub(crate) fn conclude(mut self) {
+        if let Some(keeper) = self.keeper {
+            return keeper.keep(IdleStream { send: self.send, reader: self.reader });
+        }
         self.send.finish();
         self.reader.consume_end();
     }

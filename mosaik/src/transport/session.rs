@@ -7,13 +7,13 @@ use bytes::Buf;
 use tokio::{sync::mpsc, task::yield_now, time::Instant};
 
 use super::{
-    LinkEvent, StreamKind, StreamQuotas, Transport,
+    Capability, LinkEvent, StreamKind, Transport,
     close::CloseReason,
     connection::{Connection, FlowLimits, SideLaneKind},
     error::MessageError,
     hello::{
-        self, CompletedHello, ConnectionRegistry, ConnectionTag, ConnectionVerdict, HelloClaim,
-        HelloContext, HelloRole, LaneSignal,
+        self, CAPABILITIES, CompletedHello, ConnectionRegistry, ConnectionTag, ConnectionVerdict,
+        HelloClaim, HelloContext, HelloRole, LaneSignal,
     },
     link::Link,
     message::{MessageReader, MessageWriter},
@@ -136,7 +136,9 @@ async fn greet_bounded(
 ) -> Result<CompletedHello, CloseReason> {
     let Some(admission) = transport.0.admission.get() else { return Err(CloseReason::Cancelled) };
     let candidate = CandidateConnection { transport, connection, begun };
+    let tcp_lanes = transport.0.tcp.as_ref().map_or(0, |_| Capability::TcpLanes as u64);
     let party = HelloContext {
+        capabilities: CAPABILITIES | tcp_lanes,
         keyring: transport.keyring(),
         me: transport.id(),
         start: transport.start(),
@@ -211,12 +213,17 @@ impl ControlSession {
         let batched = link.clone();
         batching.spawn("transport.batcher", async move { batched.0.batcher.run().await });
 
+        // Closed before the other futures are dropped, or the peer could see their streams end first.
+        let close_unused = async {
+            link.unused(unused_after).await;
+            link.close(CloseReason::Idle);
+        };
         tokio::select! {
             () = send_signals(writer, signals) => {}
             () = receive_signals(&transport, &link, reader) => {}
             () = link.dial_granted(SideLaneKind::Bulk, &transport) => {}
             () = link.dial_granted(SideLaneKind::Log, &transport) => {}
-            () = link.unused(unused_after) => link.close(CloseReason::Idle),
+            () = close_unused => {}
         }
 
         // Whatever ended it: a link without its signals or streams is of no use.
@@ -229,16 +236,14 @@ impl ControlSession {
 
 /// Serves the streams that the peer opens, until the connection ends.
 pub(super) async fn accept_streams(transport: Transport, link: Link) {
-    let shares = StreamQuotas::new();
     let tasks = transport.0.tasks.for_peer(&link.peer());
     let mut begun = 0;
     while let Ok((send, recv)) = link.0.connection.accept_bi().await {
         let transport = transport.clone();
         let link = link.clone();
-        let shares = shares.clone();
         // Short requests finish inline: spawning a task costs several times as much as they do.
         tasks.begin("transport.stream", async move {
-            serve_stream(&transport, link, send, recv, &shares).await;
+            serve_stream(&transport, link, send, recv).await;
         });
 
         begun += 1;
@@ -248,12 +253,11 @@ pub(super) async fn accept_streams(transport: Transport, link: Link) {
     }
 }
 
-async fn serve_stream(
+pub(super) async fn serve_stream(
     transport: &Transport,
     link: Link,
     mut send: SendStream,
     mut recv: RecvStream,
-    shares: &StreamQuotas,
 ) {
     let hold = link.hold();
     let kind = timeout(KIND_TIMEOUT, pin!(read_kind(&mut recv))).await.ok().flatten();
@@ -265,11 +269,17 @@ async fn serve_stream(
         return transport.0.counts.stream_refused(CloseReason::ProtocolViolation);
     };
 
-    let Ok(share) = shares.of(kind).clone().try_acquire_owned() else {
+    let Ok(share) = link.0.peer_shares.of(kind).clone().try_acquire_owned() else {
         send.reset(CloseReason::NoCapacity);
         recv.stop(CloseReason::NoCapacity);
         return transport.0.counts.stream_refused(CloseReason::NoCapacity);
     };
+
+    if kind == StreamKind::KeptCalls {
+        // It keeps its permit as long as it lives, and the link in use only during its calls.
+        drop(hold);
+        return handler(link, send, recv).await;
+    }
 
     hold.set_permit(Some(share));
     handler(link, send.holding(hold.clone()), recv.holding(hold.clone())).await;

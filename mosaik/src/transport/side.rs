@@ -3,7 +3,10 @@
 //! It is dialled by the side that dialled the control connection, with a token that the other
 //! side gave out on the control connection: used once, bound to lane, peer and connection.
 
-use std::time::Duration;
+use std::{
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
 
 use ::iroh::EndpointAddr;
 use bytes::Bytes;
@@ -14,19 +17,23 @@ use tokio::{
 };
 
 use super::{
-    Transport,
+    Capability, Transport,
     close::CloseReason,
-    connection::{Connection, FlowLimits, LaneKind, SIDE_WINDOW, SideLaneKind, with_margin},
+    connection::{FlowLimits, LaneKind, SIDE_WINDOW, SideLaneKind, with_margin},
     error::OpenError,
     hello::{ConnectionTag, LaneSignal},
+    lane::LaneConnection,
     link::Link,
-    meter::TransportCounters,
-    slots::{SideLaneStream, Slots},
+    session::serve_stream,
+    slots::{CONTROL_SLOT, SideLaneStream, Slots},
+    tcp::TcpConnection,
 };
 use crate::util::sync::Mutex;
 
 /// Timeout for opening the lane. After it the operation that needed the lane is retried.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for dialling the lane over TCP, which takes three round trips. After it QUIC is dialled.
+const TCP_TIMEOUT: Duration = Duration::from_millis(800);
 /// Timeout for a stream's slot header. After it the stream is refused with `Timeout` and counted.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval between repeated requests for the lane.
@@ -42,11 +49,13 @@ const SPARE_WINDOWS: u32 = 2;
 pub(super) struct SideLane {
     side: SideLaneKind,
     /// The lane, while there is one.
-    lane: watch::Sender<Option<Connection>>,
+    lane: watch::Sender<Option<LaneConnection>>,
     /// The newest token that the peer has given us.
     offered: watch::Sender<Option<ConnectionTag>>,
     /// When this side last asked for the lane.
     requested_at: Mutex<Option<Instant>>,
+    /// True once a dial over TCP has failed. The lane then uses QUIC as long as the link lasts.
+    has_tcp_failed: AtomicBool,
     pub(super) slots: Slots,
 }
 
@@ -57,11 +66,12 @@ impl SideLane {
             lane: watch::Sender::default(),
             offered: watch::Sender::default(),
             requested_at: Mutex::default(),
+            has_tcp_failed: AtomicBool::new(false),
             slots: Slots::new(),
         }
     }
 
-    fn connection(&self) -> Option<Connection> {
+    fn connection(&self) -> Option<LaneConnection> {
         self.lane.borrow().clone().filter(|connection| !connection.is_closed())
     }
 
@@ -73,7 +83,7 @@ impl SideLane {
         }
     }
 
-    fn allow(&self, connection: &Connection) {
+    fn allow(&self, connection: &LaneConnection) {
         let reserved = self.slots.reserved().min(1 << 20);
         let expected = (reserved + 1).next_power_of_two();
         let streams = expected + SPARE_STREAMS;
@@ -93,7 +103,7 @@ impl SideLane {
         });
     }
 
-    fn open(&self, connection: &Connection) {
+    fn open(&self, connection: &LaneConnection) {
         self.allow(connection);
         if let Some(old) = self.lane.send_replace(Some(connection.clone())) {
             old.close(CloseReason::Duplicate);
@@ -120,8 +130,9 @@ impl SideLane {
     }
 
     /// Accepts the peer's streams until the lane closes.
-    async fn serve(&self, counts: &TransportCounters, connection: Connection) {
+    async fn serve(&self, transport: &Transport, link: &Link, connection: LaneConnection) {
         self.open(&connection);
+        let counts = &transport.0.counts;
 
         let mut headers = FuturesUnordered::new();
         let with_header = |mut arrival: SideLaneStream| async move {
@@ -136,6 +147,10 @@ impl SideLane {
                 },
                 Some((header, mut arrival)) = headers.next() => {
                     let violation = match header {
+                        Ok(Some(CONTROL_SLOT)) if connection.is_tcp() => {
+                            serve_as_control(transport, link, arrival);
+                            continue;
+                        }
                         Ok(Some(id)) => {
                             if let Err(reason) = self.slots.hand_over(id, arrival) {
                                 counts.stream_refused(reason);
@@ -156,7 +171,39 @@ impl SideLane {
     }
 }
 
+fn serve_as_control(transport: &Transport, link: &Link, stream: SideLaneStream) {
+    let Some((send, recv)) = stream.into_halves() else {
+        return transport.0.counts.stream_refused(CloseReason::ProtocolViolation);
+    };
+
+    let tasks = transport.0.tasks.for_peer(&link.peer());
+    let (transport, link) = (transport.clone(), link.clone());
+    tasks
+        .begin("transport.stream", async move { serve_stream(&transport, link, send, recv).await });
+}
+
 impl Link {
+    /// Returns true if a side lane is open over TCP.
+    pub(crate) fn uses_tcp(&self) -> bool {
+        let lanes = SideLaneKind::ALL.map(|side| self.0.side(side).connection());
+        lanes.iter().flatten().any(LaneConnection::is_tcp)
+    }
+
+    /// Returns the log lane if it is open over TCP. Asks for it if it might be, and does not wait.
+    pub(super) fn tcp_log_lane(&self) -> Option<LaneConnection> {
+        if !self.supports(Capability::TcpLanes) {
+            return None;
+        }
+
+        let lane = self.0.side(SideLaneKind::Log);
+        let connection = lane.connection();
+        if connection.is_none() && lane.is_request_due() {
+            // If the queue is full, a later call asks again.
+            let _ = self.0.signals.try_send(self.lane_signal(SideLaneKind::Log));
+        }
+        connection.filter(LaneConnection::is_tcp)
+    }
+
     /// Applies [`OPEN_TIMEOUT`] to the opening of a stream on a side lane.
     pub(super) async fn open_in_time<T>(
         &self,
@@ -169,7 +216,7 @@ impl Link {
     }
 
     /// The open lane; asks for one if there is none. Cancel safe.
-    pub(super) async fn lane(&self, side: SideLaneKind) -> Result<Connection, OpenError> {
+    pub(super) async fn lane(&self, side: SideLaneKind) -> Result<LaneConnection, OpenError> {
         let this = self.0.side(side);
         let mut lane = this.lane.subscribe();
         loop {
@@ -179,10 +226,7 @@ impl Link {
             }
 
             if this.is_request_due() {
-                match self.0.dialled {
-                    Some(_) => self.signal(LaneSignal::requesting(side)).await?,
-                    None => self.grant_lane(side).await?,
-                }
+                self.signal(self.lane_signal(side)).await?;
             }
 
             tokio::select! {
@@ -195,10 +239,12 @@ impl Link {
         }
     }
 
-    /// Lets the peer dial the lane, once.
-    async fn grant_lane(&self, side: SideLaneKind) -> Result<(), OpenError> {
-        let token = self.0.tokens.issue(side, &self.0);
-        self.signal(LaneSignal::token(side, token)).await
+    /// Returns the signal that gets the lane dialled: the dialler's request, or the acceptor's token.
+    fn lane_signal(&self, side: SideLaneKind) -> LaneSignal {
+        match self.0.dialled {
+            Some(_) => LaneSignal::requesting(side),
+            None => LaneSignal::token(side, self.0.tokens.issue(side, &self.0)),
+        }
     }
 
     /// Handles the peer's request for the lane. If the lane is open, does nothing: the peer will
@@ -206,7 +252,7 @@ impl Link {
     pub(super) async fn on_lane_request(&self, side: SideLaneKind) -> Result<(), OpenError> {
         match self.0.side(side).connection() {
             Some(_) => Ok(()),
-            None => self.grant_lane(side).await,
+            None => self.signal(self.lane_signal(side)).await,
         }
     }
 
@@ -231,9 +277,42 @@ impl Link {
             let (Some(token), None) = (token, self.0.side(side).connection()) else { continue };
 
             // Boxed: most links never need all of their lanes.
-            let dial = Box::pin(dial_side(transport, addr.clone(), side, token));
+            let dial = Box::pin(async {
+                match self.dial_tcp(side, transport, token).await {
+                    Some(connection) => Some(LaneConnection::Tcp(connection)),
+                    None => dial_quic(transport, addr.clone(), side, token).await,
+                }
+            });
             if let Ok(Some(connection)) = timeout(OPEN_TIMEOUT, dial).await {
                 Box::pin(self.serve_lane(side, transport, connection)).await;
+            }
+        }
+    }
+
+    /// Dials the lane over TCP, if both nodes have the setting and the peer is reached directly.
+    async fn dial_tcp(
+        &self,
+        side: SideLaneKind,
+        transport: &Transport,
+        token: ConnectionTag,
+    ) -> Option<TcpConnection> {
+        let has_failed = &self.0.side(side).has_tcp_failed;
+        if !self.supports(Capability::TcpLanes) || has_failed.load(Relaxed) {
+            return None;
+        }
+        let address = self.0.connection.direct_address()?;
+
+        let dial = transport.0.tcp.as_ref()?.connect(address, self.peer(), side, token);
+        match timeout(TCP_TIMEOUT, dial).await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            Ok(connection) => {
+                transport.0.counts.opened();
+                Some(connection)
+            }
+            Err(error) => {
+                has_failed.store(true, Relaxed);
+                let peer = self.peer().fmt_short();
+                tracing::warn!(%peer, %address, %error, "a peer is not reached over TCP, so a lane uses QUIC; open that port for TCP too");
+                None
             }
         }
     }
@@ -243,9 +322,9 @@ impl Link {
         &self,
         side: SideLaneKind,
         transport: &Transport,
-        lane: Connection,
+        lane: LaneConnection,
     ) {
-        self.0.side(side).serve(&transport.0.counts, lane).await;
+        self.0.side(side).serve(transport, self, lane).await;
     }
 
     /// Ends a lane as a fault would.
@@ -261,12 +340,12 @@ impl Link {
 }
 
 /// Dials a lane and shows the token. `None`: the lane could not be reached, or was refused.
-async fn dial_side(
+async fn dial_quic(
     transport: &Transport,
     addr: EndpointAddr,
     side: SideLaneKind,
     token: ConnectionTag,
-) -> Option<Connection> {
+) -> Option<LaneConnection> {
     let connection = transport.dial_lane(addr, LaneKind::Side(side)).await.ok()?;
     let (mut send, mut recv) = connection.open_bi().await.ok()?;
     send.write_all_chunks(&mut [Bytes::copy_from_slice(&token)]).await.ok()?;
@@ -274,7 +353,7 @@ async fn dial_side(
 
     // The acceptor finishes its half to confirm the token. No stream is opened before that.
     match recv.read_chunk().await {
-        Ok(None) => Some(connection),
+        Ok(None) => Some(LaneConnection::Quic(connection)),
         _ => None,
     }
 }

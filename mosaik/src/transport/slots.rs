@@ -13,8 +13,9 @@ use tokio::sync::{Notify, oneshot};
 
 use super::{
     close::CloseReason,
-    connection::{Connection, SideLaneKind},
+    connection::SideLaneKind,
     error::OpenError,
+    lane::LaneConnection,
     link::{Link, LinkGuard},
     stream::{RecvStream, SendStream},
 };
@@ -23,6 +24,8 @@ use crate::util::sync::Mutex;
 /// First byte of a stream that is for a slot.
 const DATA: u8 = 1;
 const HEADER: usize = 9;
+/// The id of a stream on a TCP lane that is served like one of the control lane. No slot has it.
+pub(super) const CONTROL_SLOT: u64 = 0;
 /// Maximum streams queued for one slot. Beyond it the oldest is dropped, since a peer that opens a
 /// new stream has abandoned the old one.
 const MAX_WAITING: usize = 4;
@@ -129,7 +132,7 @@ impl SideLaneStream {
     /// Accepts the next stream. Cancel safe.
     pub(super) async fn next(
         side: SideLaneKind,
-        connection: &Connection,
+        connection: &LaneConnection,
     ) -> Result<Self, CloseReason> {
         match side {
             SideLaneKind::Bulk => Ok(Self { send: None, recv: connection.accept_uni().await? }),
@@ -154,6 +157,11 @@ impl SideLaneStream {
         slot_of(header)
     }
 
+    /// Returns `None` for a unidirectional stream.
+    pub(super) fn into_halves(self) -> Option<(SendStream, RecvStream)> {
+        Some((self.send?, self.recv))
+    }
+
     pub(super) fn refuse(&mut self, reason: CloseReason) {
         if let Some(send) = &mut self.send {
             send.reset(reason);
@@ -166,9 +174,7 @@ impl SideLaneStream {
 pub(super) async fn write_header(send: &mut SendStream, id: u64) -> Result<(), OpenError> {
     let mut header = [DATA; HEADER];
     header[1..].copy_from_slice(&id.to_le_bytes());
-    send.write_all_chunks(&mut [Bytes::copy_from_slice(&header)])
-        .await
-        .map_err(|error| OpenError::Lost(error.reason().unwrap_or(CloseReason::UnexpectedClose)))
+    Ok(send.write_all_chunks(&mut [Bytes::copy_from_slice(&header)]).await?)
 }
 
 /// Parses the slot id from a header.

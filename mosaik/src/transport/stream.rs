@@ -1,4 +1,4 @@
-//! The two halves of a stream, over either backend.
+//! The two halves of a stream, over any backend.
 
 use std::{
     cmp::Ordering,
@@ -13,7 +13,7 @@ use super::{
     error::{MessageError, StreamError},
     iroh,
     link::LinkGuard,
-    sim,
+    sim, tcp,
 };
 
 /// The number of chunks read at once.
@@ -36,6 +36,7 @@ pub(crate) struct SendStream {
 pub(super) enum SendHalf {
     Iroh(iroh::IrohSendStream),
     Sim(sim::SimSendStream),
+    Tcp(Box<tcp::TcpSendStream>),
 }
 
 impl SendStream {
@@ -52,6 +53,15 @@ impl SendStream {
         self.hold.as_ref()
     }
 
+    /// Stops keeping the link in use.
+    pub(super) fn release(&mut self) {
+        self.hold = None;
+    }
+
+    pub(super) fn is_tcp(&self) -> bool {
+        matches!(self.half, SendHalf::Tcp(_))
+    }
+
     /// Writes as much of `bufs` as fits and advances them; nothing was written when pending.
     pub(crate) fn poll_write_chunks(
         &mut self,
@@ -61,6 +71,7 @@ impl SendStream {
         match &mut self.half {
             SendHalf::Iroh(half) => half.poll_write_chunks(cx, bufs),
             SendHalf::Sim(half) => half.poll_write_chunks(cx, bufs),
+            SendHalf::Tcp(half) => half.poll_write_chunks(cx, bufs),
         }
     }
 
@@ -79,6 +90,7 @@ impl SendStream {
             match &mut self.half {
                 SendHalf::Iroh(half) => half.finish(),
                 SendHalf::Sim(half) => half.finish(),
+                SendHalf::Tcp(half) => half.finish(),
             }
         }
     }
@@ -89,6 +101,7 @@ impl SendStream {
             match &mut self.half {
                 SendHalf::Iroh(half) => half.reset(reason),
                 SendHalf::Sim(half) => half.reset(reason),
+                SendHalf::Tcp(half) => half.reset(reason),
             }
         }
     }
@@ -113,6 +126,7 @@ pub(crate) struct RecvStream {
 pub(super) enum RecvHalf {
     Iroh(iroh::IrohRecvStream),
     Sim(sim::SimRecvStream),
+    Tcp(Box<tcp::TcpRecvStream>),
 }
 
 impl RecvStream {
@@ -146,6 +160,7 @@ impl RecvStream {
         match &mut self.half {
             RecvHalf::Iroh(half) => half.poll_read_chunks(cx, bufs),
             RecvHalf::Sim(half) => half.poll_read_chunks(cx, bufs),
+            RecvHalf::Tcp(half) => half.poll_read_chunks(cx, bufs),
         }
     }
 
@@ -189,6 +204,7 @@ impl RecvStream {
         match &mut self.half {
             RecvHalf::Iroh(half) => half.stop(reason),
             RecvHalf::Sim(half) => half.stop(reason),
+            RecvHalf::Tcp(half) => half.stop(reason),
         }
     }
 }

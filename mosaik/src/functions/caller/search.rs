@@ -65,6 +65,8 @@ pub(in crate::functions) struct CallerState {
     pub(super) candidates: watch::Receiver<Vec<HandlerCandidate>>,
     pub(in crate::functions) call_timeout: Duration,
     pub(in crate::functions) is_idempotent: bool,
+    /// True if calls use the link's kept streams. They are few, so the calls must be short.
+    pub(in crate::functions) keeps_streams: bool,
     /// The treatment of a request's fields that the handler lacks.
     pub(in crate::functions) fidelity: Fidelity,
     pub(super) require: Vec<Require>,
@@ -195,6 +197,7 @@ impl CallerState {
             candidates,
             call_timeout: functions.0.config.call_timeout,
             is_idempotent: false,
+            keeps_streams: false,
             fidelity: Fidelity::Lossy,
             require: Vec::new(),
             validators: Vec::new(),
@@ -368,7 +371,10 @@ impl CallerState {
             // If the time runs out before the stream is open, the call was not sent.
             search.is_in_flight = false;
             search.missed = Some(HandlerSkipReason::Full);
-            let opened = link.open_exchange(StreamKind::Call).await;
+            let opened = match self.keeps_streams {
+                true => link.open_kept_exchange().await,
+                false => link.open_exchange(StreamKind::Call).await,
+            };
             search.is_in_flight = true;
 
             let sent = Instant::now();

@@ -77,6 +77,8 @@ pub struct PeerOverview {
     pub started_ms: i64,
     /// The round-trip time to it, in milliseconds.
     pub rtt_ms: Option<f64>,
+    /// The peers to which it has reported a lane over TCP. It reaches all others by QUIC alone.
+    pub tcp_peers: Vec<PeerId>,
     /// True if the survey has its report.
     pub has_reported: bool,
     /// The reason why it gave no report, if one was requested.
@@ -126,7 +128,8 @@ impl Inspector {
 
         let rtt = self.0.parts.discovery.rtt(&id);
         let response = survey.response(&id);
-        let health = response.and_then(Result::ok).and_then(|report| report.health.as_ref());
+        let report = response.and_then(Result::ok);
+        let health = report.and_then(|report| report.health.as_ref());
 
         PeerOverview {
             id,
@@ -137,6 +140,7 @@ impl Inspector {
             roles: roles::of_peer(roles, entry, survey),
             started_ms: entry.started_at().timestamp_millis(),
             rtt_ms: rtt.map(|rtt| tenths(rtt.as_secs_f64() * 1000.0)),
+            tcp_peers: report.map(|report| report.tcp_peers.clone()).unwrap_or_default(),
             has_reported: response.is_some_and(|response| response.is_ok()),
             problem: response.and_then(Result::err).map(ToString::to_string),
             is_silent: response.and_then(Result::err).is_some_and(InspectError::is_silence),

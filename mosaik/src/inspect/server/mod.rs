@@ -246,8 +246,10 @@ impl InspectServer {
 
     fn report(&self, schemas: SchemaChoice) -> NodeReport {
         let InspectParts { transport, streams, functions, groups, .. } = &self.parts;
-        let connected =
-            transport.links().iter().take(MAX_CONNECTED).map(|link| link.peer()).collect();
+        let links = transport.links();
+        let connected = links.iter().take(MAX_CONNECTED).map(|link| link.peer()).collect();
+        let over_tcp = links.iter().filter(|link| link.uses_tcp()).take(MAX_CONNECTED);
+
         let declarations = &mut Declarations::new(schemas);
         let mut report = NodeReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -262,6 +264,7 @@ impl InspectServer {
             pipelines: self.parts.pipelines.reports(),
             roles: groups.roles().declared().to_vec(),
             clients: groups.client_reports(),
+            tcp_peers: over_tcp.map(|link| link.peer()).collect(),
             client_outages: groups.client_outages(),
             dry_runs: self.parts.discovery.ticket_refusals().dry_runs.records(),
             rotations: transport

@@ -9,7 +9,7 @@ const HEADINGS: [(&str, &[&str]); 7] = [
         "Finding peers",
         &["bootstrap", "mdns", "dht", "dht-node", "address-server", "address-services"],
     ),
-    ("Addresses", &["bind", "advertise", "relay"]),
+    ("Addresses", &["bind", "advertise", "relay", "tcp-lanes"]),
     ("Describing the node", &["tag", "label", "failure-domain"]),
     ("Storage", &["data-dir", "storage", "await-restore"]),
     ("Rollouts", &["upgrade", "build-id", "shutdown-timeout", "shutdown-delay"]),

@@ -60,6 +60,7 @@ pub(crate) struct ProgramSettings {
     rotated_secrets: Option<RotatedKeys>,
     rotated_keys: Vec<(String, RotatedKeys)>,
     pub(crate) relays: RelayMode,
+    tcp_lanes: bool,
     pub(crate) address_services: AddressServices,
     pub(crate) address_servers: Vec<AddressServer>,
     #[cfg(feature = "mdns")]
@@ -154,6 +155,10 @@ impl ProgramSettings {
                 )?,
             },
             relays: relays::mode(or_else(flags.relay, || env.list("MOSAIK_RELAY", "URL", parsed))?),
+            tcp_lanes: match flags.tcp_lanes {
+                Some(is_used) => is_used,
+                None => env.flag("MOSAIK_TCP_LANES")?.unwrap_or_default(),
+            },
             address_services: match flags.address_services {
                 Some(used) => relays::address_services(used),
                 None => env
@@ -228,6 +233,7 @@ impl ProgramSettings {
             .with_shutdown_timeout(self.shutdown_timeout)
             .with_shutdown_delay(self.shutdown_delay)
             .with_relay_mode(self.relays.clone())
+            .with_tcp_lanes(self.tcp_lanes)
             .with_address_services(self.address_services);
 
         for server in &self.address_servers {

@@ -137,6 +137,16 @@ fn relays_and_address_services_are_set_independently() {
 }
 
 #[test]
+fn tcp_lanes_are_off_unless_a_flag_or_the_environment_says_so() {
+    let is_used = |tcp_lanes, env: &[(&str, &str)]| {
+        resolve(MosaikFlags { tcp_lanes, ..MosaikFlags::default() }, env).unwrap().tcp_lanes
+    };
+    let env = [("MOSAIK_TCP_LANES", "true")];
+    assert!(!is_used(None, &[]) && !is_used(Some(false), &env));
+    assert!(is_used(None, &env) && is_used(Some(true), &[]));
+}
+
+#[test]
 fn address_servers_are_named_by_flags_or_environment() {
     let chosen = |flags, env: &[(&str, &str)]| resolve(flags, env).unwrap().address_servers;
     let server = |text: &str| text.parse::<AddressServer>().unwrap();

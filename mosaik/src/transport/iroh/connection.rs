@@ -2,14 +2,17 @@
 
 use std::{
     future::Future,
-    net::IpAddr,
+    net::{IpAddr, SocketAddr},
     pin::pin,
     task::{Context, Poll},
     time::Duration,
 };
 
 use bytes::Bytes;
-use iroh::endpoint::{self, ConnectionError, LocalTransportAddr, ReadError, VarInt, WriteError};
+use iroh::{
+    TransportAddr,
+    endpoint::{self, ConnectionError, LocalTransportAddr, ReadError, VarInt, WriteError},
+};
 use thiserror::Error;
 use tokio::time::sleep;
 
@@ -128,6 +131,13 @@ impl IrohConnection {
         let selected = paths.iter().find(endpoint::Path::is_selected)?;
         match selected.local_addr() {
             LocalTransportAddr::Ip(ip) => ip.map(|ip| ip.to_canonical()),
+            _ => None,
+        }
+    }
+
+    pub(in crate::transport) fn direct_address(&self) -> Option<SocketAddr> {
+        match self.inner.paths().iter().find(endpoint::Path::is_selected)?.remote_addr() {
+            TransportAddr::Ip(address) => Some(*address),
             _ => None,
         }
     }

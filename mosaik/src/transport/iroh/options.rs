@@ -33,6 +33,8 @@ pub(crate) struct EndpointOptions {
     /// Addresses under which others reach this node beside those it finds itself.
     pub(crate) advertise: BTreeSet<SocketAddr>,
     pub(crate) internet: Internet,
+    /// True if the node also listens on TCP, and dials side lanes there.
+    pub(crate) tcp_lanes: bool,
 }
 
 /// The internet services that a node uses.

@@ -178,11 +178,14 @@ async fn a_token_is_good_for_its_lane_and_once() {
     );
 }
 
-#[tokio::test]
-async fn as_many_log_streams_as_are_reserved_can_be_open_over_quic() {
-    let (a, b) = (quic_node(1).await, quic_node(2).await);
-    let there = a.connect(b.addr().borrow().clone()).await.expect("b is there");
-    let back = link_of(&b, a.id()).await;
+on_both_carriers!(
+    as_many_log_streams_as_are_reserved_can_be_open,
+    closed_streams_leave_room_for_all_reserved_ones,
+    unknown_slots_and_broken_lanes,
+);
+
+async fn as_many_log_streams_as_are_reserved_can_be_open(carrier: Carrier) {
+    let (a, b, there, back) = pair_over([carrier; 2]).await;
     let many = |from: Link, to: Link| async move {
         let mut all = Vec::new();
         for _ in 0..150 {
@@ -201,11 +204,8 @@ async fn as_many_log_streams_as_are_reserved_can_be_open_over_quic() {
     tokio::join!(a.close(), b.close());
 }
 
-#[tokio::test]
-async fn closed_streams_leave_room_for_all_reserved_ones_over_quic() {
-    let (a, b) = (quic_node(1).await, quic_node(2).await);
-    let there = a.connect(b.addr().borrow().clone()).await.expect("b is there");
-    let back = link_of(&b, a.id()).await;
+async fn closed_streams_leave_room_for_all_reserved_ones(carrier: Carrier) {
+    let (a, b, there, back) = pair_over([carrier; 2]).await;
     let mut slots: Vec<LogSlot> = (0..255).map(|_| back.reserve_log()).collect();
     let open_all = async {
         // More than the spare streams, and too few for QUIC to return them.
@@ -221,11 +221,8 @@ async fn closed_streams_leave_room_for_all_reserved_ones_over_quic() {
     tokio::join!(a.close(), b.close());
 }
 
-#[tokio::test]
-async fn unknown_slots_and_broken_lanes_over_quic() {
-    let (a, b) = (quic_node(1).await, quic_node(2).await);
-    let there = a.connect(b.addr().borrow().clone()).await.expect("b is there");
-    let back = link_of(&b, a.id()).await;
+async fn unknown_slots_and_broken_lanes(carrier: Carrier) {
+    let (a, b, there, back) = pair_over([carrier; 2]).await;
     let mut slot = back.reserve_log();
     for _ in 0..2 {
         let opening = open(&there, &mut slot);

@@ -6,7 +6,7 @@ use anyhow::ensure;
 use mosaik::{
     PeerId,
     futures::{StreamExt, stream},
-    inspect::{InspectError, Overview, Pong},
+    inspect::{InspectError, Overview, PeerOverview, Pong},
     primitives::ShortFmtExt,
 };
 use serde_json::json;
@@ -24,6 +24,7 @@ pub async fn list_all(observer: &Observer, out: &Output) -> anyhow::Result<()> {
     let survey = observer.survey().await;
     let Overview { peers, roles, .. } = observer.overview(&survey);
     let has_roles = !roles.is_empty();
+    let has_tcp = peers.iter().any(|peer| !peer.tcp_peers.is_empty());
 
     let rows = peers.iter().map(|peer| {
         let report = survey.response(&peer.id).and_then(Result::ok);
@@ -46,6 +47,9 @@ pub async fn list_all(observer: &Observer, out: &Output) -> anyhow::Result<()> {
             },
         ];
 
+        if has_tcp {
+            cells.insert(3, carrier(peer).into());
+        }
         if has_roles {
             cells.insert(1, list(&peer.roles).into());
         }
@@ -54,10 +58,22 @@ pub async fn list_all(observer: &Observer, out: &Output) -> anyhow::Result<()> {
 
     let mut heading =
         vec!["peer", "up", "rtt", "produces", "consumes", "serves", "groups", "labels", "address"];
+    if has_tcp {
+        heading.insert(3, "carrier");
+    }
     if has_roles {
         heading.insert(1, "roles");
     }
     Ok(out.either(&peers, || out.table(&heading, rows.collect()))?)
+}
+
+fn carrier(peer: &PeerOverview) -> String {
+    match peer.tcp_peers.len() {
+        _ if !peer.has_reported => "-".into(),
+        0 => "QUIC".into(),
+        1 => "TCP to 1 peer".into(),
+        peers => format!("TCP to {peers} peers"),
+    }
 }
 
 /// Pings a peer `count` times, and returns the responses from the fastest to the slowest.

@@ -181,8 +181,8 @@ impl ClientConnection {
         let name = config.title.name.clone();
         let deltas = core.discovery().group_members(config.id);
         let members = functions.handler_pool(name, deltas, config.validators.clone(), config.zone);
-        let [greetings, calls] =
-            [GREETING, CALLS].map(|function| members.caller(function_id(&config.id, function)));
+        let greetings = members.caller(function_id(&config.id, GREETING));
+        let calls = members.session_caller(function_id(&config.id, CALLS));
 
         Self {
             core,

@@ -10,6 +10,7 @@ async fn node(seed: u8) -> Node {
         bind: BTreeSet::from(["127.0.0.1:0".parse().unwrap()]),
         advertise: BTreeSet::new(),
         internet: Internet::Unused,
+        tcp_lanes: false,
     };
     let (tasks, random) = (parts.tasks.clone(), parts.random.clone());
     Node::on(Transport::bind(parts, options).await.unwrap(), tasks, random)

@@ -1,0 +1,18 @@
+//! The second carrier of side lanes: TLS over TCP, with the streams of QMux.
+//!
+//! A node listens on the numbers of its UDP ports. The dialler proves its key in the TLS handshake, and
+//! sends the lane's token. QMux begins only after that, so a peer without a token reaches only rustls.
+
+mod connection;
+mod endpoint;
+mod records;
+mod stream;
+mod tls;
+
+#[cfg(any(test, feature = "fuzzing"))]
+pub(super) use self::records::decode_all;
+pub(super) use self::{
+    connection::TcpConnection,
+    endpoint::TcpEndpoint,
+    stream::{TcpRecvStream, TcpSendStream},
+};

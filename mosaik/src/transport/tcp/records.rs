@@ -1,0 +1,340 @@
+//! Carries the records of QMux over TLS: each is a length, and then frames.
+//!
+//! Qmux's own byte transport has a further task, two system calls for each record, and no limit on
+//! the memory that unread records take.
+
+use std::{
+    collections::VecDeque,
+    future::poll_fn,
+    io::{self, IoSlice},
+    pin::{Pin, pin},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use bytes::{Buf, Bytes};
+use qmux::{Error, transport};
+use tokio::{
+    io::{AsyncBufRead, AsyncWrite, BufReader},
+    net::TcpStream,
+};
+use tokio_rustls::TlsStream;
+
+use crate::{system::tasks::timeout, transport::meter::TransportCounters, util::sync::Mutex};
+
+pub(super) type TlsSocket = TlsStream<BufReader<TcpStream>>;
+
+/// The longest record, and the default of QMux. Its length fits a prefix of two bytes.
+pub(super) const MAX_RECORD_BYTES: usize = 16_382;
+/// The memory that a frame takes in a queue, beside its record.
+const FRAME_OVERHEAD: u64 = 128;
+/// The fewest bytes of a frame that carries data.
+const MIN_FRAME_BYTES: u64 = 4;
+/// Records are written together up to this many bytes, or until the next flush.
+const WRITE_BYTES: usize = 128 * 1024;
+/// The most slices of one write.
+const WRITE_SLICES: usize = 32;
+
+/// Limits the memory of the records that have arrived, and whose data are still held.
+#[derive(Debug, Default)]
+pub(super) struct RecordBudget {
+    held: AtomicU64,
+    pub(super) limit: AtomicU64,
+}
+
+/// A record that counts against the budget until all slices of it are dropped.
+struct HeldRecord {
+    bytes: Vec<u8>,
+    cost: u64,
+    budget: Arc<RecordBudget>,
+}
+
+impl AsRef<[u8]> for HeldRecord {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl Drop for HeldRecord {
+    fn drop(&mut self) {
+        self.budget.held.fetch_sub(self.cost, Relaxed);
+    }
+}
+
+pub(super) struct RecordTransport {
+    reader: RecordReader,
+    writer: RecordWriter,
+}
+
+impl RecordTransport {
+    /// A write fails if the socket takes nothing for `write_timeout`.
+    pub(super) fn new(
+        mut socket: TlsSocket,
+        budget: Arc<RecordBudget>,
+        write_timeout: Duration,
+        counts: Arc<TransportCounters>,
+    ) -> Self {
+        // With its default, rustls would split a batch of records into two system calls.
+        let buffer_limit = Some(2 * WRITE_BYTES);
+        match &mut socket {
+            TlsStream::Client(socket) => socket.get_mut().1.set_buffer_limit(buffer_limit),
+            TlsStream::Server(socket) => socket.get_mut().1.set_buffer_limit(buffer_limit),
+        }
+
+        let socket = Arc::new(Mutex::new(socket));
+        let reader = RecordReader {
+            socket: socket.clone(),
+            decoder: RecordDecoder::default(),
+            budget,
+            counts: counts.clone(),
+        };
+        let writer =
+            RecordWriter { socket, queue: VecDeque::new(), queued_bytes: 0, write_timeout, counts };
+        Self { reader, writer }
+    }
+}
+
+impl transport::Transport for RecordTransport {
+    type Writer = RecordWriter;
+    type Reader = RecordReader;
+
+    fn split(self) -> (RecordWriter, RecordReader) {
+        (self.writer, self.reader)
+    }
+}
+
+/// Splits a variable-length integer of QUIC off the front; `None` if it is incomplete.
+fn take_integer(bytes: &[u8]) -> Option<(u64, &[u8])> {
+    let (integer, rest) = bytes.split_at_checked(1 << (bytes.first()? >> 6))?;
+    let first = u64::from(integer[0] & 0x3f);
+    Some((integer[1..].iter().fold(first, |value, byte| value << 8 | u64::from(*byte)), rest))
+}
+
+/// Returns true if a record is one `STREAM` frame, as all with data are that qmux sends.
+fn is_one_stream_frame(record: &[u8]) -> Option<bool> {
+    let (kind @ 0x08..=0x0f, rest) = take_integer(record)? else { return Some(false) };
+    let (_stream, mut rest) = take_integer(rest)?;
+    if kind & 0x04 != 0 {
+        (_, rest) = take_integer(rest)?;
+    }
+
+    let has_length = kind & 0x02 != 0;
+    Some(!has_length || take_integer(rest).is_some_and(|(len, data)| len == data.len() as u64))
+}
+
+/// Returns the most memory that a record and its frames take.
+fn cost(record: &[u8]) -> u64 {
+    let bytes = record.len() as u64;
+    let is_one = is_one_stream_frame(record) == Some(true);
+    bytes + FRAME_OVERHEAD * if is_one { 1 } else { bytes / MIN_FRAME_BYTES }
+}
+
+/// Splits bytes into records.
+#[derive(Default)]
+struct RecordDecoder {
+    /// The length of the next record, once its prefix is whole.
+    length: Option<usize>,
+    /// The part of the prefix or of the record that has arrived.
+    arrived: Vec<u8>,
+}
+
+impl RecordDecoder {
+    /// Takes bytes from `input` until a record is whole, or `input` is empty.
+    fn decode(&mut self, input: &mut &[u8]) -> Result<Option<Vec<u8>>, Error> {
+        let length = loop {
+            if let Some(length) = self.length {
+                break length;
+            }
+            let Ok(byte) = input.try_get_u8() else { return Ok(None) };
+            self.arrived.push(byte);
+
+            if let Some((length, _)) = take_integer(&self.arrived) {
+                let length = usize::try_from(length).ok().filter(|len| *len <= MAX_RECORD_BYTES);
+                let length = length.ok_or(Error::FrameTooLarge)?;
+                self.arrived = Vec::with_capacity(length);
+                self.length = Some(length);
+            }
+        };
+
+        let (part, rest) = input.split_at(input.len().min(length - self.arrived.len()));
+        self.arrived.extend_from_slice(part);
+        *input = rest;
+
+        let whole = self.length.take_if(|length| *length == self.arrived.len());
+        Ok(whole.map(|_| std::mem::take(&mut self.arrived)))
+    }
+}
+
+/// Returns the records of a stream that arrives in pieces of this size.
+#[cfg(any(test, feature = "fuzzing"))]
+pub(in crate::transport) fn decode_all(bytes: &[u8], piece: usize) -> Result<Vec<Vec<u8>>, Error> {
+    let mut decoder = RecordDecoder::default();
+    let mut records = Vec::new();
+    for mut input in bytes.chunks(piece) {
+        while !input.is_empty() {
+            records.extend(decoder.decode(&mut input)?);
+        }
+    }
+
+    assert!(records.iter().all(|record| cost(record) >= record.len() as u64));
+    Ok(records)
+}
+
+pub(super) struct RecordReader {
+    socket: Arc<Mutex<TlsSocket>>,
+    decoder: RecordDecoder,
+    budget: Arc<RecordBudget>,
+    counts: Arc<TransportCounters>,
+}
+
+impl RecordReader {
+    fn poll_record(&mut self, cx: &mut Context<'_>) -> Poll<Result<Vec<u8>, Error>> {
+        let mut socket = self.socket.lock();
+        loop {
+            let mut input = ready!(Pin::new(&mut *socket).poll_fill_buf(cx))?;
+            let available = input.len();
+            if available == 0 {
+                return Poll::Ready(Err(Error::Closed));
+            }
+
+            let record = self.decoder.decode(&mut input)?;
+            let taken = available - input.len();
+            Pin::new(&mut *socket).consume(taken);
+            self.counts.tcp_received(taken);
+            if let Some(record) = record {
+                return Poll::Ready(Ok(record));
+            }
+        }
+    }
+}
+
+impl transport::Reader for RecordReader {
+    async fn recv(&mut self) -> Result<Bytes, Error> {
+        let bytes = poll_fn(|cx| self.poll_record(cx)).await?;
+
+        let cost = cost(&bytes);
+        let held = self.budget.held.fetch_add(cost, Relaxed);
+        let record = HeldRecord { bytes, cost, budget: self.budget.clone() };
+        if held > self.budget.limit.load(Relaxed) {
+            return Err(Error::FlowControlError);
+        }
+        Ok(Bytes::from_owner(record))
+    }
+}
+
+pub(super) struct RecordWriter {
+    socket: Arc<Mutex<TlsSocket>>,
+    queue: VecDeque<Bytes>,
+    queued_bytes: usize,
+    write_timeout: Duration,
+    counts: Arc<TransportCounters>,
+}
+
+impl RecordWriter {
+    /// Writes the start of the queue.
+    fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut slices = [IoSlice::new(&[]); WRITE_SLICES];
+        for (slice, bytes) in slices.iter_mut().zip(&self.queue) {
+            *slice = IoSlice::new(bytes);
+        }
+        let slices = &slices[..self.queue.len().min(WRITE_SLICES)];
+
+        let mut written =
+            ready!(Pin::new(&mut *self.socket.lock()).poll_write_vectored(cx, slices))?;
+        if written == 0 {
+            return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
+        }
+        self.queued_bytes -= written;
+        self.counts.tcp_sent(written);
+
+        while let Some(first) = self.queue.front_mut() {
+            if written < first.len() {
+                first.advance(written);
+                break;
+            }
+            written -= first.len();
+            self.queue.pop_front();
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    async fn write_queue(&mut self) -> Result<(), Error> {
+        while !self.queue.is_empty() {
+            in_time(self.write_timeout, |cx| self.poll_write(cx)).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Qmux queues its own frames without a limit, so a peer that stops reading must lose the connection.
+async fn in_time(
+    limit: Duration,
+    poll: impl FnMut(&mut Context<'_>) -> Poll<io::Result<()>>,
+) -> Result<(), Error> {
+    Ok(timeout(limit, pin!(poll_fn(poll))).await.map_err(|_| Error::IdleTimeout)??)
+}
+
+impl transport::Writer for RecordWriter {
+    async fn send(&mut self, record: Bytes) -> Result<(), Error> {
+        self.feed(record).await?;
+        self.flush().await
+    }
+
+    async fn feed(&mut self, record: Bytes) -> Result<(), Error> {
+        // Four bytes, since the peer may allow longer records than this node does.
+        let length = u32::try_from(record.len()).map_err(|_| Error::FrameTooLarge)?;
+        let prefix = (length | 0x8000_0000).to_be_bytes();
+        self.queued_bytes += prefix.len() + record.len();
+        self.queue.extend([Bytes::copy_from_slice(&prefix), record]);
+
+        if self.queued_bytes >= WRITE_BYTES { self.write_queue().await } else { Ok(()) }
+    }
+
+    async fn flush(&mut self) -> Result<(), Error> {
+        self.write_queue().await?;
+        in_time(self.write_timeout, |cx| Pin::new(&mut *self.socket.lock()).poll_flush(cx)).await
+    }
+
+    async fn close(&mut self) -> Result<(), Error> {
+        self.write_queue().await?;
+        in_time(self.write_timeout, |cx| Pin::new(&mut *self.socket.lock()).poll_shutdown(cx)).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::{collection::vec, prelude::*};
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn records_arrive_whole_in_pieces_of_any_size(
+            records in vec(vec(any::<u8>(), 0..300), 0..8),
+            piece in 1..400_usize,
+        ) {
+            let framed = |record: &Vec<u8>| {
+                [&(record.len() as u16 | 0x4000).to_be_bytes()[..], record].concat()
+            };
+            let bytes: Vec<u8> = records.iter().flat_map(framed).collect();
+            prop_assert_eq!(decode_all(&bytes, piece).unwrap(), records);
+        }
+    }
+
+    #[test]
+    fn long_record_is_refused_by_its_prefix() {
+        assert!(matches!(decode_all(&[0x7f, 0xff], 1), Err(Error::FrameTooLarge)));
+        assert!(matches!(decode_all(&[0xff; 8], 1), Err(Error::FrameTooLarge)));
+    }
+
+    #[test]
+    fn record_of_many_frames_costs_for_each() {
+        let frame = [0x0a, 2, 1, 7];
+        assert_eq!(cost(&frame), 4 + FRAME_OVERHEAD);
+        assert_eq!(cost(&frame.repeat(100)), 400 + 100 * FRAME_OVERHEAD);
+    }
+}

@@ -1,0 +1,129 @@
+//! Side lanes over TCP: the choice of the carrier, and who gets in.
+
+use tokio::{
+    io::AsyncReadExt,
+    net::{TcpListener, TcpStream},
+};
+
+use super::{
+    Carrier::{Quic, Tcp},
+    *,
+};
+
+const PATIENCE: Duration = Duration::from_secs(20);
+
+fn address(transport: &Transport) -> SocketAddr {
+    transport.iroh_endpoint().unwrap().bound_sockets()[0]
+}
+
+fn endpoint(transport: &Transport) -> &TcpEndpoint {
+    transport.0.tcp.as_ref().unwrap()
+}
+
+#[tokio::test]
+async fn lanes_use_quic_unless_both_nodes_have_the_setting() {
+    for carriers in [[Tcp, Quic], [Quic, Tcp]] {
+        let (a, b, there, back) = pair_over(carriers).await;
+        bulk(&there, &back, 3).await;
+        assert!(!there.uses_tcp() && !back.uses_tcp());
+        assert_eq!([&a, &b].map(|node| node.0.tcp.is_some()), carriers.map(|it| it == Tcp));
+        tokio::join!(a.close(), b.close());
+    }
+}
+
+#[tokio::test]
+async fn closed_or_silent_port_falls_back_to_quic() {
+    for is_silent in [false, true] {
+        let (a, b, there, back) = pair_over([Tcp; 2]).await;
+        endpoint(&b).close();
+        let _silent = match is_silent {
+            true => Some(TcpListener::bind(address(&b)).await.unwrap()),
+            false => None,
+        };
+
+        bulk(&there, &back, 300).await;
+        assert!(there.has_lane(SideLaneKind::Bulk) && !there.uses_tcp());
+        tokio::join!(a.close(), b.close());
+    }
+}
+
+#[tokio::test]
+async fn lane_needs_the_keys_of_both_nodes_and_the_token() {
+    let (a, b, _there, back) = pair_over([Tcp; 2]).await;
+    let other = node_over(Tcp, parts(3, 1, "test")).await;
+    let side = SideLaneKind::Bulk;
+    let token = || back.0.tokens.issue(side, &back.0);
+    let is_admitted = async |from: &Transport, to: &Transport, token| {
+        let dial = endpoint(from).connect(address(&b), to.id(), side, token);
+        timeout(PATIENCE, dial).await.expect("b responds").is_ok()
+    };
+
+    assert!(!is_admitted(&a, &b, [7; 16]).await, "a wrong token");
+    assert!(!is_admitted(&other, &b, token()).await, "the token of another peer");
+    assert!(!is_admitted(&a, &other, token()).await, "another node has the address");
+
+    let token = token();
+    assert!(is_admitted(&a, &b, token).await);
+    assert!(!is_admitted(&a, &b, token).await, "a used token");
+    tokio::join!(a.close(), b.close(), other.close());
+}
+
+#[tokio::test]
+async fn silent_connections_are_limited_in_number_and_time() {
+    let is_closed = async |socket: &mut TcpStream| {
+        matches!(timeout(PATIENCE, socket.read(&mut [0])).await, Ok(Ok(0) | Err(_)))
+    };
+
+    let mut few = parts(1, 1, "test");
+    few.config = Config::default().with_max_handshakes(1).with_hello_timeout(Duration::MAX);
+    let crowded = node_over(Tcp, few).await;
+    let mut first = TcpStream::connect(address(&crowded)).await.unwrap();
+    let mut second = TcpStream::connect(address(&crowded)).await.unwrap();
+    assert!(tokio::select! {
+        is_closed = is_closed(&mut first) => is_closed,
+        is_closed = is_closed(&mut second) => is_closed,
+    });
+
+    let mut brief = parts(2, 1, "test");
+    brief.config.hello_timeout = Duration::from_millis(50);
+    let impatient = node_over(Tcp, brief).await;
+    assert!(is_closed(&mut TcpStream::connect(address(&impatient)).await.unwrap()).await);
+    tokio::join!(crowded.close(), impatient.close());
+}
+
+#[tokio::test]
+async fn peer_far_beyond_its_streams_loses_the_lane() {
+    let (a, b, there, back) = pair_over([Tcp; 2]).await;
+    let lane = there.lane(SideLaneKind::Bulk).await.unwrap();
+
+    let mut unfinished = Vec::new();
+    let flood = async {
+        loop {
+            let mut send = lane.open_uni().await?;
+            send.write_all_chunks(&mut [Bytes::from_static(&[1])]).await?;
+            unfinished.push(send);
+            tokio::task::yield_now().await;
+        }
+    };
+    let Err::<std::convert::Infallible, OpenError>(_) = timeout(PATIENCE, flood).await.unwrap();
+    assert!(unfinished.len() > 1000);
+
+    bulk(&there, &back, 3).await;
+    tokio::join!(a.close(), b.close());
+}
+
+#[tokio::test]
+async fn taken_tcp_port_fails_the_start() {
+    let (taken, udp) = loop {
+        let taken = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        if let Ok(udp) = std::net::UdpSocket::bind(taken.local_addr().unwrap()) {
+            break (taken, udp);
+        }
+    };
+    drop(udp);
+
+    let (parts, address) = (parts(1, 1, "test"), taken.local_addr().unwrap());
+    let options = EndpointOptions { bind: [address].into(), ..options(&parts, Tcp) };
+    let error = Transport::bind(parts, options).await.unwrap_err().to_string();
+    assert!(error.contains(&format!("{address} for TCP lanes")), "{error}");
+}
