@@ -3,11 +3,11 @@
 use std::{any::type_name, cell::Cell};
 
 use bytes::{Bytes, BytesMut};
-use postcard::ser_flavors::Flavor;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
     decode::{BoundedDecoder, DecodeError},
+    encode::encode_into,
     json::CURE,
 };
 
@@ -52,19 +52,9 @@ impl From<postcard::Error> for EncodeError {
 
 /// Encodes a serde value in postcard's format.
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Bytes, EncodeError> {
-    Ok(postcard::to_allocvec(value)?.into())
-}
-
-/// Appends an encoded value to `buf`; on an error `buf` is as it was.
-pub fn encode_into<T: Serialize + ?Sized>(
-    value: &T,
-    buf: &mut BytesMut,
-) -> Result<(), EncodeError> {
-    let start = buf.len();
-    postcard::serialize_with_flavor(value, Append(buf)).map_err(|error| {
-        buf.truncate(start);
-        error.into()
-    })
+    let mut buf = BytesMut::new();
+    encode_into(value, &mut buf)?;
+    Ok(buf.freeze())
 }
 
 /// Decodes a value from postcard's format. The bytes may be untrusted.
@@ -133,27 +123,4 @@ where
     }
 
     decoder.deserialize_seq(ListVisitor::<MAX, T>(Vec::new()))
-}
-
-/// Lets postcard append to an existing buffer.
-pub(super) struct Append<'a>(pub(super) &'a mut BytesMut);
-
-impl Flavor for Append<'_> {
-    type Output = ();
-
-    #[inline]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
-        self.0.extend_from_slice(&[byte]);
-        Ok(())
-    }
-
-    #[inline]
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        self.0.extend_from_slice(bytes);
-        Ok(())
-    }
-
-    fn finalize(self) -> postcard::Result<()> {
-        Ok(())
-    }
 }

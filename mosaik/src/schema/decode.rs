@@ -11,8 +11,9 @@ mod tests;
 
 pub use error::DecodeError;
 
-use std::cell::Cell;
+use std::{any::type_name, cell::Cell};
 
+use castaway::cast;
 use serde::de::{self, Visitor};
 
 use super::varint;
@@ -156,6 +157,18 @@ impl<'de> BoundedDecoder<'de> {
         visitor.visit_borrowed_bytes(bytes)
     }
 
+    /// Takes an empty vector from the visitor of `Vec<u8>`, and fills it by one copy.
+    #[inline]
+    fn byte_vec<V: Visitor<'de>>(&mut self, len: usize, visitor: V) -> Result<V::Value> {
+        let (bytes, rest) = self.input.split_at_checked(len).ok_or(DecodeError::UnexpectedEnd)?;
+        self.input = rest;
+
+        let mut value = visitor.visit_seq(SequenceDecoder::new(self, 0))?;
+        let vec = cast!(&mut value, &mut Vec<u8>).ok().expect("the visitor makes a `Vec<u8>`");
+        vec.extend_from_slice(bytes);
+        Ok(value)
+    }
+
     #[inline]
     fn text(&mut self) -> Result<&'de str> {
         std::str::from_utf8(self.byte_string()?).map_err(|_| DecodeError::BadText)
@@ -195,6 +208,16 @@ impl<'de> BoundedDecoder<'de> {
     fn fixed<V: Visitor<'de>>(&mut self, count: usize, visitor: V) -> Result<V::Value> {
         self.nested(|decoder| visitor.visit_seq(access::TupleDecoder { decoder, left: count }))
     }
+}
+
+/// Returns true for serde's own visitor of `Vec<u8>`. Any other must see each element, since it may check
+/// or convert them.
+#[inline]
+fn is_byte_vec_visitor<'de, V: Visitor<'de>>() -> bool {
+    let name = type_name::<V>();
+    type_name::<V::Value>() == type_name::<Vec<u8>>()
+        && name.starts_with("serde_core::")
+        && name.ends_with("::VecVisitor<u8>")
 }
 
 /// Undoes the zigzag mapping, by which small negative numbers are short.
@@ -319,6 +342,9 @@ impl<'de> de::Deserializer<'de> for &mut BoundedDecoder<'de> {
     #[inline]
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         let count = self.element_count()?;
+        if is_byte_vec_visitor::<V>() && count <= self.input.len() {
+            return self.nested(|decoder| decoder.byte_vec(count, visitor));
+        }
         self.nested(|decoder| visitor.visit_seq(SequenceDecoder::new(decoder, count)))
     }
 

@@ -4,13 +4,13 @@
 //! to trace, and says whether two types are equal. A layout (`evolution`) adds aliases, defaults and sets,
 //! which take many runs of the type's code to find, and lacks the names of newtypes, which reports show.
 
-mod canonical;
 mod codec;
 mod datum;
 pub(crate) mod declaration;
 mod decode;
 mod difference;
 mod dynamic;
+mod encode;
 mod encoded;
 pub(crate) mod evolution;
 mod fingerprint;
@@ -32,14 +32,15 @@ pub(crate) mod varint;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use canonical::{encode_canonical_into, encode_for_digest};
-pub use codec::{EncodeError, decode, encode, encode_into};
+pub use codec::{EncodeError, decode, encode};
 pub(crate) use codec::{at_most, decode_prefix, or_default, take};
 pub use datum::{Datum, Payload};
 pub use decode::DecodeError;
 pub use difference::Difference;
 pub(crate) use dynamic::ValueBudget;
 pub use dynamic::{DynamicValue, ShapeError};
+pub use encode::encode_into;
+pub(crate) use encode::{encode_canonical_into, encode_for_digest};
 pub use encoded::Encoded;
 pub use identity::Identity;
 pub use reflect::schema_of;

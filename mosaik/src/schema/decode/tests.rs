@@ -274,3 +274,56 @@ fn long_error_messages_are_truncated() {
     let custom: DecodeError = de::Error::custom("ä".repeat(10_000));
     assert!(matches!(custom, DecodeError::Refused(text) if text.len() == 256));
 }
+
+/// Reads a `Vec<u8>` through a visitor of its own, which doubles each element.
+#[derive(Debug, PartialEq)]
+struct Doubled(Vec<u8>);
+
+impl<'de> Deserialize<'de> for Doubled {
+    fn deserialize<D: Deserializer<'de>>(decoder: D) -> std::result::Result<Self, D::Error> {
+        struct VecVisitor<T>(Vec<T>);
+
+        impl<'de> Visitor<'de> for VecVisitor<u8> {
+            type Value = Vec<u8>;
+
+            fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.write_str("bytes")
+            }
+
+            fn visit_seq<A: de::SeqAccess<'de>>(
+                mut self,
+                mut bytes: A,
+            ) -> std::result::Result<Vec<u8>, A::Error> {
+                while let Some(byte) = bytes.next_element::<u8>()? {
+                    self.0.push(2 * byte);
+                }
+                Ok(self.0)
+            }
+        }
+
+        decoder.deserialize_seq(VecVisitor(Vec::new())).map(Self)
+    }
+}
+
+#[test]
+fn other_visitors_of_bytes_see_each_element() {
+    assert_eq!(decode(&[3, 1, 2, 3]), Ok(Doubled(vec![2, 4, 6])));
+}
+
+#[test]
+fn byte_vec_is_read_by_one_copy() {
+    // Element by element, serde reserves 1 MiB at most, and then doubles that.
+    let bytes = vec![7_u8; (1 << 20) + 1];
+    let decoded: Vec<u8> = decode(&encode(&bytes).unwrap()).unwrap();
+    assert_eq!(decoded.capacity(), bytes.len());
+    assert!(decoded == bytes);
+}
+
+#[test]
+fn byte_sequences_keep_the_bytes_of_postcard() {
+    let bytes: Vec<u8> = (0..=255).collect();
+    agrees(&(bytes.clone(), Box::<[u8]>::from(&bytes[..3]), vec![vec![], bytes.clone()]));
+    agrees(&std::collections::VecDeque::from(bytes.clone()));
+    agrees(&std::collections::BTreeSet::from_iter(bytes));
+    assert_eq!(decode::<Vec<u8>>(&[3, 1, 2]), Err(DecodeError::UnexpectedEnd));
+}

@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::{DynamicValue, MAX_DEPTH, TextForms};
 use crate::{
     schema::{
-        Schema, codec,
+        Schema, encode_into,
         json::canonical_text,
         shape::{Content, Field, Leaf, Parts, Shape, Variant, VariantContent},
         text::ShapeText,
@@ -184,7 +184,7 @@ impl<'a> ValueWriter<'a> {
     }
 
     fn put(&mut self, value: Option<impl Serialize>) -> Option<()> {
-        codec::encode_into(&value?, &mut self.out).ok()
+        encode_into(&value?, &mut self.out).ok()
     }
 
     /// Appends a leaf; `None` if the value is not of its kind or out of its range.

@@ -4,8 +4,9 @@ use bytes::BytesMut;
 
 use super::{Layout, Member, Node, NodeId};
 use crate::schema::{
-    DecodeError, DynamicValue, ValueBudget, codec,
+    DecodeError, DynamicValue, ValueBudget,
     dynamic::{BARE_DECIMAL, TextForms, write_value},
+    encode_into,
     json::canonical_text,
     shape::{Content, Field, Leaf, NamedType, Parts, Shape, Variant, VariantContent},
 };
@@ -39,7 +40,7 @@ impl JsonBridge {
     ) -> Result<(), DecodeError> {
         let value = budget.take(self.schema(), &Shape::Named(node), input)?;
         let text = canonical_text(&value).or(Err(DecodeError::BadInteger))?;
-        codec::encode_into(&text, out).or(Err(DecodeError::BadText))
+        encode_into(&text, out).or(Err(DecodeError::BadText))
     }
 
     /// Returns `None` if the value cannot be read back without JSON.

@@ -8,7 +8,7 @@ use serde::ser::{self, Error, Serialize, Serializer};
 use serde_json::Value;
 
 use super::features::{RAW_FIELD, ROUNDS_DECIMALS, is_raw_changed};
-use crate::schema::canonical::own_name;
+use crate::schema::encode::own_name;
 
 pub(in crate::schema) const ROUNDED_DECIMAL: &str = "a `Decimal` loses digits as a float; turn off \
     rust_decimal's feature `serde-float` (`cargo tree -e features -i rust_decimal` shows who turns it on), \

@@ -13,7 +13,7 @@ use variants::VariantPlan;
 pub(super) use probe::{ProbeKind, Route};
 pub(super) use variants::{RequestedVariant, VariantState};
 
-use crate::schema::{canonical::own_name, dynamic::TextForm, shape::Leaf};
+use crate::schema::{dynamic::TextForm, encode::own_name, shape::Leaf};
 
 /// Maximum passes; an enum takes about one per variant. Beyond it the trace ends incomplete.
 const MAX_PASSES: u32 = 4096;

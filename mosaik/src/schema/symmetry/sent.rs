@@ -17,7 +17,7 @@ use crate::{
     schema::{
         Schema,
         codec::{self, EncodeError},
-        sealed,
+        encode_into, sealed,
         type_code::{ErasedValue, TypeCode},
     },
     util::sync::Mutex,
@@ -101,8 +101,8 @@ pub fn encode_sent<T: Sent>(value: &T) -> Result<Bytes, EncodeError> {
     codec::encode(value)
 }
 
-/// As [`encode_into`](codec::encode_into), with the send-time round-trip check.
+/// As [`encode_into`], with the send-time round-trip check.
 pub fn encode_sent_into<T: Sent>(value: &T, buf: &mut BytesMut) -> Result<(), EncodeError> {
     check_sent(value)?;
-    codec::encode_into(value, buf)
+    encode_into(value, buf)
 }

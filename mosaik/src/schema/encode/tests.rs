@@ -245,7 +245,13 @@ fn ordered_values_encode_as_in_postcard() {
         unit: (),
         address: [127, 0, 0, 1].into(),
     };
-    assert_eq!(canonical(&value)[..], schema::encode(&value).unwrap()[..]);
+    assert_eq!(canonical(&value), postcard::to_allocvec(&value).unwrap());
+    assert_eq!(schema::encode(&value).unwrap(), postcard::to_allocvec(&value).unwrap());
+}
+
+#[test]
+fn byte_vec_has_the_released_bytes() {
+    check(&vec![200_u8, 1], Ok("02c801"), Ok("0200000000000000c801"));
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

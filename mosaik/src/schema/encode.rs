@@ -1,41 +1,58 @@
-//! Canonical encodings: equal values give equal bytes, whatever the iteration order of their hash
-//! maps and sets. Keys and digests are compared across releases, so the bytes must never change.
+//! Encodes values in postcard's format, and in two canonical forms. In those, equal values give equal
+//! bytes, whatever the iteration order of their hash maps and sets. Keys and digests are compared across
+//! releases, so the bytes must never change.
 
-use std::{any::type_name, fmt::Display};
+use std::{any::type_name, fmt::Display, slice};
 
 use bytes::{BufMut, BytesMut};
+use postcard::ser_flavors::Flavor;
 use serde::{Serialize, Serializer, ser};
 
-use super::codec::{Append, EncodeError};
+use super::codec::EncodeError;
 
-/// The two canonical formats, which differ only in this:
+/// The forms differ only in this:
 ///
-/// | | `Postcard` | `Digest` |
-/// | --- | --- | --- |
-/// | numbers, lengths, `char` | as in postcard | fixed width, little-endian |
-/// | count of a sequence or map | declared by the type, or an error | counted |
-/// | count of a tuple or struct | none | counted |
-/// | sorted sequences | by [`is_unordered`] | those whose name ends in `HashSet` |
-/// | sorted maps | by [`is_unordered`] | all |
+/// | | `Plain` | `Canonical` | `Digest` |
+/// | --- | --- | --- | --- |
+/// | numbers, lengths, `char` | as in postcard | the same | fixed width, little-endian |
+/// | count of a sequence or map | declared by the type, or an error | the same | counted |
+/// | count of a tuple or struct | none | none | counted |
+/// | sorted sequences | none | by [`is_unordered`] | those whose name ends in `HashSet` |
+/// | sorted maps | none | by [`is_unordered`] | all |
 #[derive(Clone, Copy, PartialEq)]
-enum CanonicalForm {
+enum EncodingForm {
+    /// The bytes that postcard's own serializer writes.
+    Plain,
     /// For keys, and values that are compared by their bytes. It decodes as postcard.
-    Postcard,
+    Canonical,
     /// For the digests of states. It is only hashed, never decoded.
     Digest,
 }
 
 /// Appends an encoded value to `buf`; on an error `buf` is as it was.
-///
-/// The output equals that of [`encode_into`](super::encode_into), except for fields, elements and
-/// `Option` contents whose type is named `HashMap` or `HashSet`: their entries are sorted by their
-/// bytes.
+pub fn encode_into<T: Serialize + ?Sized>(
+    value: &T,
+    buf: &mut BytesMut,
+) -> Result<(), EncodeError> {
+    append(buf, EncodingForm::Plain, value)
+}
+
+/// Like [`encode_into`], except for fields, elements and `Option` contents whose type is named `HashMap`
+/// or `HashSet`: their entries are sorted by their bytes.
 pub(crate) fn encode_canonical_into<T: Serialize + ?Sized>(
     value: &T,
     buf: &mut BytesMut,
 ) -> Result<(), EncodeError> {
+    append(buf, EncodingForm::Canonical, value)
+}
+
+fn append<T: Serialize + ?Sized>(
+    buf: &mut BytesMut,
+    format: EncodingForm,
+    value: &T,
+) -> Result<(), EncodeError> {
     let start = buf.len();
-    put(buf, CanonicalForm::Postcard, value).map_err(|error| {
+    put(buf, format, value).map_err(|error| {
         buf.truncate(start);
         error.into()
     })
@@ -44,7 +61,7 @@ pub(crate) fn encode_canonical_into<T: Serialize + ?Sized>(
 /// Encodes a state in the format that its digest is taken of.
 pub(crate) fn encode_for_digest<T: Serialize + ?Sized>(value: &T) -> Result<BytesMut, EncodeError> {
     let mut out = BytesMut::new();
-    put(&mut out, CanonicalForm::Digest, value)?;
+    put(&mut out, EncodingForm::Digest, value)?;
     Ok(out)
 }
 
@@ -69,51 +86,55 @@ fn is_unordered(name: &str) -> bool {
 
 fn put<T: Serialize + ?Sized>(
     out: &mut BytesMut,
-    format: CanonicalForm,
+    format: EncodingForm,
     value: &T,
 ) -> postcard::Result<()> {
-    value.serialize(CanonicalEncoder { out, format, name: type_name::<T> })
+    value.serialize(ValueEncoder { out, format, name: type_name::<T> })
 }
 
 /// Writes one value.
-struct CanonicalEncoder<'a> {
+struct ValueEncoder<'a> {
     out: &'a mut BytesMut,
-    format: CanonicalForm,
+    format: EncodingForm,
     /// Returns the name of the value's type.
     name: fn() -> &'static str,
 }
 
-impl<'a> CanonicalEncoder<'a> {
+impl<'a> ValueEncoder<'a> {
     fn put<T: Serialize + ?Sized>(&mut self, value: &T) -> postcard::Result<()> {
         put(self.out, self.format, value)
     }
 
+    #[inline]
     fn postcard(self) -> postcard::Serializer<Append<'a>> {
         postcard::Serializer { output: Append(self.out) }
     }
 
     /// Begins a sequence or map.
+    #[inline]
     fn collection(
         mut self,
         len: Option<usize>,
         is_map: bool,
     ) -> postcard::Result<CompoundEncoder<'a>> {
-        let name = (self.name)();
+        if self.format != EncodingForm::Digest {
+            self.put(&(len.ok_or(postcard::Error::SerializeSeqLengthUnknown)? as u64))?;
+        }
+
         let is_sorted = match self.format {
-            CanonicalForm::Postcard => {
-                self.put(&(len.ok_or(postcard::Error::SerializeSeqLengthUnknown)? as u64))?;
-                is_unordered(name)
-            }
-            CanonicalForm::Digest => is_map || own_name(name).ends_with("HashSet"),
+            EncodingForm::Plain => false,
+            EncodingForm::Canonical => is_unordered((self.name)()),
+            EncodingForm::Digest => is_map || own_name((self.name)()).ends_with("HashSet"),
         };
         Ok(CompoundEncoder { starts: is_sorted.then(Vec::new), ..self.compound() })
     }
 
     /// Begins a compound value whose parts stay in order.
+    #[inline]
     fn compound(self) -> CompoundEncoder<'a> {
         let Self { out, format, .. } = self;
         let mut count_at = None;
-        if format == CanonicalForm::Digest {
+        if format == EncodingForm::Digest {
             count_at = Some(out.len());
             out.put_u64_le(0);
         }
@@ -124,17 +145,18 @@ impl<'a> CanonicalEncoder<'a> {
 // Floats are written by their bits: members must not differ even in the sign of a zero.
 macro_rules! numbers {
     ($($name:ident: $number:ty),* $(,)?) => {$(
+        #[inline]
         fn $name(self, number: $number) -> postcard::Result<()> {
             match self.format {
-                CanonicalForm::Postcard => self.postcard().$name(number)?,
-                CanonicalForm::Digest => self.out.extend_from_slice(&number.to_le_bytes()),
+                EncodingForm::Plain | EncodingForm::Canonical => self.postcard().$name(number)?,
+                EncodingForm::Digest => self.out.extend_from_slice(&number.to_le_bytes()),
             }
             Ok(())
         }
     )*};
 }
 
-impl<'a> Serializer for CanonicalEncoder<'a> {
+impl<'a> Serializer for ValueEncoder<'a> {
     type Ok = ();
     type Error = postcard::Error;
     type SerializeSeq = CompoundEncoder<'a>;
@@ -151,21 +173,25 @@ impl<'a> Serializer for CanonicalEncoder<'a> {
         serialize_u64: u64, serialize_u128: u128, serialize_f32: f32, serialize_f64: f64,
     }
 
+    #[inline]
     fn serialize_bool(self, value: bool) -> postcard::Result<()> {
         self.serialize_u8(value.into())
     }
 
+    #[inline]
     fn serialize_char(self, value: char) -> postcard::Result<()> {
         match self.format {
-            CanonicalForm::Postcard => self.postcard().serialize_char(value),
-            CanonicalForm::Digest => self.serialize_u32(value.into()),
+            EncodingForm::Plain | EncodingForm::Canonical => self.postcard().serialize_char(value),
+            EncodingForm::Digest => self.serialize_u32(value.into()),
         }
     }
 
+    #[inline]
     fn serialize_str(self, value: &str) -> postcard::Result<()> {
         self.serialize_bytes(value.as_bytes())
     }
 
+    #[inline]
     fn serialize_bytes(mut self, value: &[u8]) -> postcard::Result<()> {
         self.put(&(value.len() as u64))?;
         self.out.extend_from_slice(value);
@@ -174,11 +200,12 @@ impl<'a> Serializer for CanonicalEncoder<'a> {
 
     fn collect_str<T: Display + ?Sized>(self, value: &T) -> postcard::Result<()> {
         match self.format {
-            CanonicalForm::Postcard => self.postcard().collect_str(value),
-            CanonicalForm::Digest => self.serialize_str(&value.to_string()),
+            EncodingForm::Plain | EncodingForm::Canonical => self.postcard().collect_str(value),
+            EncodingForm::Digest => self.serialize_str(&value.to_string()),
         }
     }
 
+    #[inline]
     fn serialize_none(self) -> postcard::Result<()> {
         self.serialize_u8(0)
     }
@@ -188,14 +215,17 @@ impl<'a> Serializer for CanonicalEncoder<'a> {
         self.put(value)
     }
 
+    #[inline]
     fn serialize_unit(self) -> postcard::Result<()> {
         Ok(())
     }
 
+    #[inline]
     fn serialize_unit_struct(self, _: &'static str) -> postcard::Result<()> {
         Ok(())
     }
 
+    #[inline]
     fn serialize_unit_variant(
         self,
         _: &'static str,
@@ -224,14 +254,37 @@ impl<'a> Serializer for CanonicalEncoder<'a> {
         self.put(value)
     }
 
+    #[inline]
     fn serialize_seq(self, len: Option<usize>) -> postcard::Result<CompoundEncoder<'a>> {
         self.collection(len, false)
     }
 
+    /// Serde passes `Vec<u8>` and `[u8]` here, and by default they would be appended byte by byte.
+    fn collect_seq<I>(self, elements: I) -> postcard::Result<()>
+    where
+        I: IntoIterator<Item: Serialize>,
+    {
+        let mut elements = elements.into_iter();
+        let (least, most) = elements.size_hint();
+        let len = most.filter(|most| *most == least);
+        let mut sequence = self.collection(len, false)?;
+
+        match len {
+            Some(len) if type_name::<I::Item>() == "&u8" && sequence.starts.is_none() => {
+                sequence.bytes(len, elements)?;
+            }
+            _ => elements.try_for_each(|element| sequence.part(&element))?,
+        }
+        sequence.finish();
+        Ok(())
+    }
+
+    #[inline]
     fn serialize_tuple(self, _: usize) -> postcard::Result<CompoundEncoder<'a>> {
         Ok(self.compound())
     }
 
+    #[inline]
     fn serialize_tuple_struct(
         self,
         _: &'static str,
@@ -240,6 +293,7 @@ impl<'a> Serializer for CanonicalEncoder<'a> {
         Ok(self.compound())
     }
 
+    #[inline]
     fn serialize_tuple_variant(
         mut self,
         _: &'static str,
@@ -251,14 +305,17 @@ impl<'a> Serializer for CanonicalEncoder<'a> {
         Ok(self.compound())
     }
 
+    #[inline]
     fn serialize_map(self, len: Option<usize>) -> postcard::Result<CompoundEncoder<'a>> {
         self.collection(len, true)
     }
 
+    #[inline]
     fn serialize_struct(self, _: &'static str, _: usize) -> postcard::Result<CompoundEncoder<'a>> {
         Ok(self.compound())
     }
 
+    #[inline]
     fn serialize_struct_variant(
         mut self,
         _: &'static str,
@@ -270,6 +327,7 @@ impl<'a> Serializer for CanonicalEncoder<'a> {
         Ok(self.compound())
     }
 
+    #[inline]
     fn is_human_readable(&self) -> bool {
         false
     }
@@ -278,7 +336,7 @@ impl<'a> Serializer for CanonicalEncoder<'a> {
 /// Writes the parts of a compound value.
 struct CompoundEncoder<'a> {
     out: &'a mut BytesMut,
-    format: CanonicalForm,
+    format: EncodingForm,
     count: u64,
     /// The offset of the eight bytes that are reserved for `count`, if it is written.
     count_at: Option<usize>,
@@ -295,21 +353,40 @@ impl CompoundEncoder<'_> {
         put(self.out, self.format, value)
     }
 
+    /// Writes `len` parts of one byte each. The compiler turns this loop into a copy.
+    fn bytes(&mut self, len: usize, bytes: impl Iterator<Item: Serialize>) -> postcard::Result<()> {
+        let start = self.out.len();
+        self.out.resize(start + len, 0);
+        for (target, byte) in self.out[start..].iter_mut().zip(bytes) {
+            postcard::to_slice(&byte, slice::from_mut(target))?;
+        }
+
+        self.count += len as u64;
+        Ok(())
+    }
+
+    #[inline]
     fn finish(self) {
         let Self { out, count, count_at, starts, .. } = self;
         if let Some(at) = count_at {
             out[at..at + 8].copy_from_slice(&count.to_le_bytes());
         }
-
-        let Some(starts @ [first, ..]) = starts.as_deref() else { return };
-        let ends = starts[1..].iter().copied().chain([out.len()]);
-        let mut parts: Vec<&[u8]> =
-            starts.iter().zip(ends).map(|(start, end)| &out[*start..end]).collect();
-        parts.sort_unstable();
-
-        let sorted = parts.concat();
-        out[*first..].copy_from_slice(&sorted);
+        if let Some(starts) = starts {
+            sort_parts(out, &starts);
+        }
     }
+}
+
+/// Sorts the last parts of `out`, which begin at `starts`, by their bytes.
+fn sort_parts(out: &mut BytesMut, starts: &[usize]) {
+    let [first, later @ ..] = starts else { return };
+    let ends = later.iter().copied().chain([out.len()]);
+    let mut parts: Vec<&[u8]> =
+        starts.iter().zip(ends).map(|(start, end)| &out[*start..end]).collect();
+    parts.sort_unstable();
+
+    let sorted = parts.concat();
+    out[*first..].copy_from_slice(&sorted);
 }
 
 macro_rules! of_parts {
@@ -326,6 +403,7 @@ macro_rules! of_parts {
                 self.part(value)
             }
 
+            #[inline]
             fn end(self) -> postcard::Result<()> {
                 self.finish();
                 Ok(())
@@ -358,6 +436,29 @@ impl ser::SerializeMap for CompoundEncoder<'_> {
 
     fn end(self) -> postcard::Result<()> {
         self.finish();
+        Ok(())
+    }
+}
+
+/// Lets postcard append to an existing buffer.
+struct Append<'a>(&'a mut BytesMut);
+
+impl Flavor for Append<'_> {
+    type Output = ();
+
+    #[inline]
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.0.extend_from_slice(&[byte]);
+        Ok(())
+    }
+
+    #[inline]
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        self.0.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<()> {
         Ok(())
     }
 }
