@@ -246,7 +246,18 @@ impl ProducerState {
 
     /// Starts sending everything in the ring.
     pub(super) fn flush(&self) {
-        let mut state = self.state.lock();
+        self.flush_locked(self.state.lock());
+    }
+
+    /// Like [`Self::flush`]. Returns true if no subscriber lacks more than may be held back for batching.
+    pub(super) fn flush_is_nearly_written(&self) -> bool {
+        let state = self.state.lock();
+        let is_nearly_written = state.is_ready() && state.sending.is_nearly_written();
+        self.flush_locked(state);
+        is_nearly_written
+    }
+
+    fn flush_locked(&self, mut state: MutexGuard<'_, SendState>) {
         let enough = state.unflushed_bytes >= FLUSH_BYTES || !state.gate_open;
         if std::mem::take(&mut state.unflushed_bytes) > 0 && state.outlets.any_idle() {
             let outlets = state.outlets.clone();

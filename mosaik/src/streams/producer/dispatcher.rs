@@ -280,6 +280,12 @@ impl FrameDispatcher {
             && !(waits && self.groups.values().any(|(_, group)| group.has_unwritten(frames)))
     }
 
+    /// Returns true if the subscribers that a flush waits for lack less than one batch.
+    pub(super) fn is_nearly_written(&self) -> bool {
+        // The ring does not know what the members of a group have written.
+        self.groups.is_empty() && self.ring.is_nearly_written()
+    }
+
     /// Releases all frames at the end of the stream. Returns the number that are given up.
     pub(super) fn close(&mut self) -> u64 {
         let mut unread = self.ring.close();

@@ -127,6 +127,8 @@ pub struct Producer<D> {
     flushing: Option<u64>,
     /// Something was sent since then, which the next flush must wait for.
     sent: AtomicBool,
+    /// The flushes of this handle, up to 255.
+    flushes: u8,
     /// This handle was closed as a sink.
     closed: bool,
 }
@@ -235,6 +237,7 @@ impl<D> Producer<D> {
             key: None,
             flushing: None,
             sent: AtomicBool::new(false),
+            flushes: 0,
             closed: false,
         }
     }

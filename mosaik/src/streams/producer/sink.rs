@@ -12,6 +12,10 @@ use super::{
     core::{CapacityCheck, FramePushError, PushMode},
 };
 
+/// The first flushes of a handle leave nothing to the background task, so a program that sends a few
+/// items finds them in its statistics at once.
+const EXACT_FLUSHES: u8 = 128;
+
 impl<D> Sink<D> for Producer<D> {
     type Error = SendError<D>;
 
@@ -47,25 +51,38 @@ impl<D> Sink<D> for Producer<D> {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        let this = &mut *self;
-        ready!(this.poll_parked(cx))?;
-        if std::mem::take(this.sent.get_mut()) {
-            // The target of a cancelled flush does not cover the newer items.
-            this.flushing = None;
+        ready!(self.poll_parked(cx))?;
+
+        // `SinkExt::send` flushes each item, and would otherwise switch tasks for each.
+        if self.flushes >= EXACT_FLUSHES && self.handle.core.flush_is_nearly_written() {
+            return Poll::Ready(Ok(()));
         }
 
-        let written = ready!(this.handle.core.poll_written(&mut this.flushing, &mut this.key, cx));
-        Poll::Ready(if written { Ok(()) } else { Err(SendError::Closed(None)) })
+        let written = ready!(self.poll_written(cx));
+        self.flushes = self.flushes.saturating_add(1);
+        Poll::Ready(written)
     }
 
     fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        ready!(self.as_mut().poll_flush(cx))?;
+        ready!(self.poll_parked(cx))?;
+        ready!(self.poll_written(cx))?;
         self.closed = true;
         Poll::Ready(Ok(()))
     }
 }
 
 impl<D> Producer<D> {
+    /// Waits until this handle's items are handed to the transport.
+    fn poll_written(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), SendError<D>>> {
+        if std::mem::take(self.sent.get_mut()) {
+            // The target of a cancelled flush does not cover the newer items.
+            self.flushing = None;
+        }
+
+        let written = ready!(self.handle.core.poll_written(&mut self.flushing, &mut self.key, cx));
+        Poll::Ready(if written { Ok(()) } else { Err(SendError::Closed(None)) })
+    }
+
     /// Passes on what the sink took before the producer went offline.
     fn poll_parked(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), SendError<D>>> {
         while let Some(frame) = &mut self.parked {

@@ -272,3 +272,30 @@ async fn receive_each(mut consumer: Consumer<(u64, u64)>, senders: usize, count:
         }
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn sink_sends_a_burst_without_waiting_and_stops_for_a_full_connection() {
+    let n = nodes(2).await;
+    let mut producer = n[0].streams().produce::<String>();
+    let mut consumer = n[1].streams().consume::<String>();
+    soon(producer.when().subscribed()).await;
+    for number in 0..200 {
+        soon(SinkExt::send(&mut producer, number.to_string())).await.unwrap();
+        assert_eq!(soon(consumer.recv()).await.unwrap(), number.to_string());
+    }
+    sleep(Duration::from_secs(1)).await;
+
+    for number in 0..100 {
+        let sent =
+            futures::FutureExt::now_or_never(SinkExt::send(&mut producer, number.to_string()));
+        assert!(matches!(sent, Some(Ok(()))), "item {number} has waited");
+    }
+    for number in 0..100 {
+        assert_eq!(soon(consumer.recv()).await.unwrap(), number.to_string());
+    }
+
+    let mut unread = SinkExt::send(&mut producer, "x".repeat(2 << 20));
+    assert!(timeout(Duration::from_secs(1), &mut unread).await.is_err());
+    let (sent, received) = soon(async { tokio::join!(unread, consumer.recv()) }).await;
+    assert!(sent.is_ok() && received.unwrap().len() == 2 << 20);
+}

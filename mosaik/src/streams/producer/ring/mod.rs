@@ -15,7 +15,7 @@ mod tests;
 use bytes::{Bytes, BytesMut};
 
 pub(super) use self::cursor::{CursorId, CursorStart, SubscriberProgress};
-use self::{cursor::RingCursor, segments::SegmentLog};
+use self::{cursor::RingCursor, segments::SegmentLog, small_writes::GATHERED_BYTES};
 use super::{OnLag, share_group::ShareGroupFrame};
 use crate::streams::frames::{self, MAX_PREFIX};
 
@@ -412,6 +412,12 @@ impl FrameRing {
             false => cursor.written.frames,
         });
         written.min().unwrap_or(u64::MAX)
+    }
+
+    /// Returns true if each of those subscribers lacks fewer bytes than may be held back.
+    pub(super) fn is_nearly_written(&self) -> bool {
+        let mut awaited = self.cursors.iter().filter(|cursor| self.flush_waits_for(cursor));
+        awaited.all(|cursor| self.log.head.bytes - cursor.written.bytes < GATHERED_BYTES)
     }
 
     /// Keeps a subscriber from holding up others until it takes a new frame.

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 /// are gathered up to [`GATHERED_BYTES`], or until the consumer acknowledges.
 const MAX_UNACKNOWLEDGED: usize = 128;
 /// A write of this many bytes is never held back: only the last of its many packets is short.
-const GATHERED_BYTES: u64 = 16 * 1024;
+pub(super) const GATHERED_BYTES: u64 = 16 * 1024;
 
 /// The writes that the consumer has not acknowledged.
 #[derive(Debug, Default)]
