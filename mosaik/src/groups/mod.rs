@@ -21,7 +21,7 @@ pub(crate) mod replica;
 pub(crate) mod services;
 mod storage;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 pub(crate) mod types;
 mod worker;
 
@@ -103,9 +103,7 @@ pub(crate) use self::{
     },
     storage::{DirectoryLock, DiskStore},
     types::{
-        config::{
-            DEFAULT_MAX_VOTERS, DEFAULT_SNAPSHOT_EVERY, MAX_COMMAND_BYTES, MAX_TRANSFER_BYTES,
-        },
+        config::{DEFAULT_MAX_VOTERS, MAX_COMMAND_BYTES, MAX_TRANSFER_BYTES},
         key::KeyProof,
         log_end::LogEndTracker,
     },

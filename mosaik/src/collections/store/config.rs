@@ -8,8 +8,8 @@ use super::{
 };
 use crate::{
     groups::{
-        ConsensusConfig, DEFAULT_MAX_VOTERS, DEFAULT_SNAPSHOT_EVERY, Keep, OnRivals, Quorum,
-        Storage, Upgrade, types::client_tickets::ClientTickets,
+        ConsensusConfig, DEFAULT_MAX_VOTERS, Keep, OnRivals, Quorum, Storage, Upgrade,
+        types::client_tickets::ClientTickets,
     },
     tickets::{self, TicketValidator, ZoneRef},
 };
@@ -41,7 +41,7 @@ pub struct CollectionConfig {
     pub(crate) consensus: ConsensusConfig,
     pub(crate) max_voters: usize,
     pub(crate) expected_founders: Option<usize>,
-    pub(crate) snapshot_every: u64,
+    pub(crate) snapshot_every: Option<u64>,
     pub(crate) member_timeout: Duration,
     /// Each with the name of its field.
     pub(crate) keep: Vec<(&'static str, Keep)>,
@@ -65,7 +65,7 @@ impl Default for CollectionConfig {
             consensus: ConsensusConfig::default(),
             max_voters: DEFAULT_MAX_VOTERS,
             expected_founders: None,
-            snapshot_every: DEFAULT_SNAPSHOT_EVERY,
+            snapshot_every: None,
             member_timeout: Duration::from_secs(10),
             keep: Vec::new(),
             name: None,
@@ -152,10 +152,12 @@ impl CollectionConfig {
     }
 
     /// Sets the number of writes after which a snapshot is taken and the log before it is dropped.
-    /// With a topic, it waits until the log has half the size of the previous one. At least 1; default
-    /// 20,000.
+    /// At least 1; default 20,000.
+    ///
+    /// Without this setting, or with a topic, a snapshot also waits until the log has half the size of
+    /// the previous one.
     pub fn snapshot_every(mut self, writes: u64) -> Self {
-        self.snapshot_every = writes.max(1);
+        self.snapshot_every = Some(writes.max(1));
         self
     }
 

@@ -637,6 +637,10 @@ impl ReplicatedState for ReplicaApplier {
         self.replica.key_usage().map_or(0, |keys| keys.count as u64 / 16)
     }
 
+    fn shares_snapshots(&self) -> bool {
+        self.core.config().is_collection()
+    }
+
     fn defers_snapshot(&self) -> bool {
         self.replica.is_beginning() || self.core.results().read(ResultsState::keeps_log)
     }

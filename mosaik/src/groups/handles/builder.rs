@@ -19,8 +19,8 @@ use crate::{
         services::clients::ClientHandle,
         types::{
             config::{
-                ConsensusConfig, ConsensusConfigBuilderError, DEFAULT_MAX_VOTERS,
-                DEFAULT_SNAPSHOT_EVERY, OnRivals, Quorum, Storage, Upgrade,
+                ConsensusConfig, ConsensusConfigBuilderError, DEFAULT_MAX_VOTERS, OnRivals, Quorum,
+                Storage, Upgrade,
             },
             key::GroupKey,
             preference::LeadershipPreference,
@@ -300,7 +300,7 @@ impl<'g> GroupBuilder<'g> {
             storage: groups.storage_of(options.storage, zone.is_some()),
             max_voters: options.max_voters.unwrap_or(DEFAULT_MAX_VOTERS),
             expected_founders: options.expected_founders,
-            snapshot_every: options.snapshot_every.unwrap_or(DEFAULT_SNAPSHOT_EVERY),
+            snapshot_every: options.snapshot_every,
             has_outbox: machine.has_outbox,
             validators: options.validators,
             inherited_validators: options.inherited_validators,
@@ -381,8 +381,10 @@ impl<M> GroupBuilder<'_, M> {
 
     /// Sets the number of commands after which a snapshot is taken and the log before it is
     /// dropped. A snapshot is taken earlier if the log reaches 64 MiB, or this number of entries of
-    /// any kind. With an outbox, it waits until the log has half the size of the previous one. At least
-    /// 1; default 20,000.
+    /// any kind. At least 1; default 20,000.
+    ///
+    /// Without this setting, or with an outbox, a snapshot also waits until the log has half the size of
+    /// the previous one.
     pub fn snapshot_every(mut self, commands: u64) -> Self {
         self.options.snapshot_every = Some(commands.max(1));
         self

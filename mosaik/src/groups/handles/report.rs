@@ -206,7 +206,7 @@ fn declare(core: &MemberState, declarations: &mut Declarations) -> Declaration {
         .options("unscrubbed", ScrubProgress::of(core).error)
         .options("held_back_by", core.formats().levels.holders().into_iter().take(MAX_HOLDERS))
         .option("max_voters", config.max_voters)
-        .option("snapshot_every", config.snapshot_every)
+        .option("snapshot_every", config.snapshot_every())
 }
 
 pub(super) fn report(core: &MemberState, declarations: &mut Declarations) -> MemberReport {

@@ -7,7 +7,7 @@ use crate::{
     discovery::{PeerEntry, SignedPeerEntry},
     groups::types::{
         client_tickets::ClientTickets,
-        config::{ConsensusConfig, OnRivals, Quorum, Storage, Upgrade},
+        config::{ConsensusConfig, DEFAULT_SNAPSHOT_EVERY, OnRivals, Quorum, Storage, Upgrade},
         error::storage::{AS_STORED, StorageError},
         key::GroupKey,
         preference::LeadershipPreference,
@@ -43,7 +43,8 @@ pub struct GroupConfig {
     pub(crate) storage: Storage,
     pub(crate) max_voters: usize,
     pub(crate) expected_founders: Option<usize>,
-    pub(crate) snapshot_every: u64,
+    /// `None` unless the program has set it.
+    pub(crate) snapshot_every: Option<u64>,
     /// True if the state has an outbox or a topic.
     pub(crate) has_outbox: bool,
     pub(crate) validators: Vec<Arc<dyn TicketValidator>>,
@@ -190,10 +191,10 @@ impl GroupConfig {
         self.expected_founders
     }
 
-    /// Returns the number of commands between snapshots.
+    /// Returns the number of commands after which a snapshot is due.
     #[must_use]
     pub fn snapshot_every(&self) -> u64 {
-        self.snapshot_every
+        self.snapshot_every.unwrap_or(DEFAULT_SNAPSHOT_EVERY)
     }
 
     /// Returns the ticket validators. A member must pass all of them.

@@ -21,7 +21,7 @@ use crate::{
     transport::sim::{SimConfig, SimNet},
 };
 
-pub(super) async fn nodes(count: u8) -> Vec<Network> {
+pub(crate) async fn nodes(count: u8) -> Vec<Network> {
     let net = SimNet::new(u64::from(count), SimConfig::default());
     let clock = Clock::starting_at("2026-01-01T00:00:00Z".parse().unwrap());
     let mut nodes: Vec<Network> = Vec::new();
@@ -45,7 +45,7 @@ pub(super) fn join(node: &Network) -> Group<Sum> {
         .join()
 }
 
-pub(super) async fn within<T>(seconds: u64, what: impl Future<Output = T>) -> T {
+pub(crate) async fn within<T>(seconds: u64, what: impl Future<Output = T>) -> T {
     timeout(Duration::from_secs(seconds), what).await.expect("it takes too long")
 }
 

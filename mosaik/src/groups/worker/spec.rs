@@ -101,7 +101,7 @@ pub(super) fn patience(config: &GroupConfig) -> u32 {
 pub(super) fn limits(config: &GroupConfig) -> RaftLimits {
     RaftLimits {
         snapshot_every: config.snapshot_every(),
-        spaces_snapshots: config.has_outbox,
+        spaces_snapshots: config.has_outbox || config.snapshot_every.is_none(),
         sent_snapshot: config.consensus().transfer_limit(),
         query_wait: config.consensus().query_timeout.saturating_mul(5),
         ..RaftLimits::default()

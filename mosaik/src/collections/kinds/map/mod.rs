@@ -6,6 +6,8 @@ mod entry;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) mod fuzzing;
 mod iter;
+#[cfg(test)]
+mod snapshot_tests;
 mod state;
 #[cfg(test)]
 mod tests;

@@ -3,11 +3,15 @@
 //! A tokio channel allocates 32 messages at a time, and openraft's messages take hundreds of bytes
 //! each. Unboxed, the empty channels would be most of an idle group's memory.
 
+use std::{future::poll_fn, task::Context};
+
 use openraft::{
     OptionalSend,
     async_runtime::{Mpsc, MpscReceiver, MpscSender, MpscWeakSender, SendError, TryRecvError},
 };
 use tokio::sync::mpsc;
+
+use super::runtime::Runtime;
 
 pub(crate) struct BoxedChannel;
 
@@ -45,11 +49,21 @@ impl<T: OptionalSend> MpscWeakSender<BoxedChannel, T> for ChannelEnd<mpsc::WeakS
 
 impl<T: OptionalSend> MpscReceiver<T> for ChannelEnd<mpsc::Receiver<Box<T>>> {
     async fn recv(&mut self) -> Option<T> {
-        self.0.recv().await.map(|message| *message)
+        let mut has_waited = false;
+        let poll = |cx: &mut Context<'_>| {
+            let polled = self.0.poll_recv(cx);
+            has_waited |= polled.is_pending();
+            polled
+        };
+        let message = poll_fn(poll).await;
+
+        Runtime::record_receipt(has_waited);
+        message.map(|message| *message)
     }
 
     fn try_recv(&mut self) -> Result<T, TryRecvError> {
-        self.0.try_recv().map(|message| *message).map_err(|error| match error {
+        let received = self.0.try_recv().inspect(|_| Runtime::record_receipt(false));
+        received.map(|message| *message).map_err(|error| match error {
             mpsc::error::TryRecvError::Empty => TryRecvError::Empty,
             mpsc::error::TryRecvError::Disconnected => TryRecvError::Disconnected,
         })

@@ -24,7 +24,10 @@ use super::{
     limits::RaftLimits,
     log::{RaftLog, content_len},
     replicated::{ReplicatedState, StateError},
-    snapshot::{Builder, Draft, LatestSnapshot, RaftSnapshot, SnapshotBody},
+    runtime::Runtime,
+    snapshot::{
+        Builder, Draft, LatestSnapshot, QueuedDraft, RaftSnapshot, SnapshotBody, SnapshotCause,
+    },
     stall::ApplyCounter,
     type_config::{Entry, EntryId, SnapshotMeta, StoredMembership, Types, into_item, term_of},
     view::AppliedPosition,
@@ -53,6 +56,9 @@ const MAX_GATE_HOLD: Duration = Duration::from_millis(100);
 /// A snapshot is due when panics have taken this long since the last.
 const MAX_REWIND_TIME: Duration = Duration::from_secs(5);
 
+/// A restored snapshot of this many bytes is encoded again, if it then shares its memory with the state.
+const SHARED_SNAPSHOT_BYTES: usize = 1024 * 1024;
+
 pub(super) struct Machine {
     /// `None` while a blocking thread replaces the state, and after a failed rebuild.
     replicated: Option<Box<dyn ReplicatedState>>,
@@ -79,7 +85,7 @@ pub(super) struct Machine {
 pub(super) struct ApplyChannels {
     pub(super) applied: watch::Sender<AppliedPosition>,
     /// Has capacity 1: one snapshot is made at a time.
-    pub(super) drafts: mpsc::Sender<Box<Draft>>,
+    pub(super) drafts: mpsc::Sender<QueuedDraft>,
     pub(super) failed: watch::Sender<Option<String>>,
     pub(super) calls: ApplyCounter,
 }
@@ -106,13 +112,16 @@ impl SinceSnapshot {
         self.bytes = self.bytes.saturating_add(content_len(entry));
     }
 
-    /// `last_len` returns the size of the previous snapshot.
-    fn is_due(&self, limits: &RaftLimits, last_len: impl FnOnce() -> usize) -> bool {
+    /// Returns the reason for a snapshot, if one is due.
+    fn due(&self, limits: &RaftLimits, latest: &LatestSnapshot) -> Option<SnapshotCause> {
+        if self.is_replaced || self.rewind_time >= MAX_REWIND_TIME {
+            return Some(SnapshotCause::Request);
+        }
+
         let is_long = self.commands.max(self.entries) >= limits.snapshot_every
             || self.bytes >= limits.snapshot_bytes;
-        self.is_replaced
-            || self.rewind_time >= MAX_REWIND_TIME
-            || is_long && !(limits.spaces_snapshots && self.bytes < last_len() / 2)
+        let is_due = is_long && !(limits.spaces_snapshots && self.bytes < latest.len() / 2);
+        is_due.then_some(SnapshotCause::LongLog)
     }
 }
 
@@ -224,7 +233,6 @@ impl Machine {
     }
 
     fn snapshot_if_due(&mut self) {
-        let last_len = || self.current.get().map_or(0, |last| last.snapshot.bytes.len());
         let spacing = self.replicated.as_ref().map_or(0, |state| state.snapshot_spacing());
         let limits = RaftLimits {
             snapshot_every: self.limits.snapshot_every.max(spacing),
@@ -232,13 +240,13 @@ impl Machine {
             ..self.limits
         };
 
-        if self.since.is_due(&limits, last_len) {
-            self.begin_snapshot();
+        if let Some(cause) = self.since.due(&limits, &self.current) {
+            self.begin_snapshot(cause);
         }
     }
 
     /// Freezes the state and queues it for a snapshot, unless one is already queued.
-    pub(super) fn begin_snapshot(&mut self) {
+    pub(super) fn begin_snapshot(&mut self, cause: SnapshotCause) {
         let replicated = self.replicated.as_ref();
         if replicated.is_some_and(|state| state.defers_snapshot()) || self.last.is_none() {
             return;
@@ -246,8 +254,10 @@ impl Machine {
 
         let Ok(permit) = self.outlets.drafts.try_reserve() else { return };
         if let Some(draft) = self.draft() {
-            permit.send(Box::new(draft));
-            self.since = SinceSnapshot::default();
+            if !matches!(cause, SnapshotCause::Restore) {
+                self.since = SinceSnapshot::default();
+            }
+            permit.send(Box::new((draft, cause)));
         }
     }
 
@@ -290,6 +300,10 @@ impl Machine {
         saved.map_err(|error| self.fail(&error.to_string()))?;
         self.current.offer(snapshot);
         self.publish();
+
+        if self.replicated()?.shares_snapshots() && self.current.len() >= SHARED_SNAPSHOT_BYTES {
+            self.begin_snapshot(SnapshotCause::Restore);
+        }
         Ok(())
     }
 
@@ -360,7 +374,9 @@ impl RaftStateMachine<Types> for Machine {
         // True after an entry without commands, which may have woken a task.
         let mut may_have_woken = false;
 
-        run_woken_task().await;
+        if !Runtime::take_was_idle() {
+            run_woken_task().await;
+        }
         while let Some((entry, responder)) = entries.try_next().await? {
             self.since.add(&entry);
             bytes += content_len(&entry);

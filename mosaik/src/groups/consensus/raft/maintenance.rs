@@ -9,7 +9,7 @@ use openraft::{
 };
 use tokio::{
     sync::{mpsc, watch},
-    time::{Instant, sleep_until, timeout},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 
 use super::{
@@ -18,7 +18,7 @@ use super::{
     log::{PurgePlan, RaftLog},
     node::Raft,
     shutdown::RaftShutdown,
-    snapshot::{Draft, LatestSnapshot, RaftSnapshot, SnapshotPurpose},
+    snapshot::{Draft, LatestSnapshot, QueuedDraft, SnapshotCause, SnapshotPurpose},
     stall::StallDetector,
     type_config::{EntryId, Types, Vote},
     view::{AppliedPosition, RaftView, Role},
@@ -34,6 +34,12 @@ use crate::{
 const SNAPSHOT_KNOWN: Duration = Duration::from_secs(10);
 /// The interval at which a purge is tried again while a member needs the entries.
 const PURGE_RETRY: Duration = Duration::from_secs(1);
+
+/// Members take this many turns to make a large snapshot, so those that are busy with one are a minority.
+const SNAPSHOT_TURNS: usize = 3;
+/// A turn lasts for this time per MiB of the previous snapshot, up to [`MAX_TURN`].
+const TURN_PER_MIB: Duration = Duration::from_millis(10);
+const MAX_TURN: Duration = Duration::from_secs(2);
 
 /// The time at which a member stands for election.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -77,7 +83,7 @@ pub(super) struct MaintenanceTask {
 impl MaintenanceTask {
     pub(super) async fn run(
         self,
-        mut drafts: mpsc::Receiver<Box<Draft>>,
+        mut drafts: mpsc::Receiver<QueuedDraft>,
         mut appended: watch::Receiver<LogEndTracker>,
         mut stall: StallDetector,
     ) {
@@ -128,7 +134,7 @@ impl MaintenanceTask {
                 Ok(()) = appended.changed(), if stall.due().is_none() => self.check_stall(&mut stall),
                 Some(()) = OptionFuture::from(stall.due().map(sleep_until)) => self.check_stall(&mut stall),
                 Some(draft) = drafts.recv(), if !busy => {
-                    snapshotting = Some(Box::pin(self.take_snapshot(*draft)) as BoxFuture<'_, _>).into();
+                    snapshotting = Some(Box::pin(self.handle_draft(draft)) as BoxFuture<'_, _>).into();
                     busy = true;
                 }
                 Some(plan) = &mut snapshotting, if busy => {
@@ -216,8 +222,55 @@ impl MaintenanceTask {
         }
     }
 
-    async fn take_snapshot(&self, draft: Draft) -> Option<PurgePlan> {
+    /// Returns the purge that is left to do.
+    async fn handle_draft(&self, queued: QueuedDraft) -> Option<PurgePlan> {
+        let (draft, cause) = *queued;
+        match cause {
+            SnapshotCause::Restore => {
+                self.share_snapshot(draft).await;
+                return None;
+            }
+            SnapshotCause::LongLog => self.wait_for_turn().await,
+            SnapshotCause::Request | SnapshotCause::Newcomer(_) => {}
+        }
+
         let is_replaced = draft.is_replaced;
+        let (last, length) = self.take_snapshot(draft).await?;
+        let SnapshotCause::Newcomer(_waiting) = cause else {
+            return self.log.plan_purge(last.index, length, &self.limits, is_replaced, false);
+        };
+
+        let plan = self.log.plan_purge(last.index, length, &self.limits, is_replaced, true)?;
+        self.purge(plan).await.map(|(rest, _)| rest)
+    }
+
+    /// All members find the log too long at the same entry. If they all wrote a large state at once, no
+    /// majority would be quick to commit.
+    async fn wait_for_turn(&self) {
+        let rank = self.view.borrow().members.iter().position(|member| *member == self.me);
+        let turn = rank.unwrap_or_default() % SNAPSHOT_TURNS;
+        let mib = u32::try_from(self.current.len() >> 20).unwrap_or(u32::MAX);
+
+        let delay = MAX_TURN.min(TURN_PER_MIB * mib) * turn as u32;
+        if !delay.is_zero() {
+            sleep(delay).await;
+        }
+    }
+
+    /// Frees the bytes that the state was restored from, by encoding the same snapshot from the state.
+    async fn share_snapshot(&self, draft: Draft) {
+        let current = self.current.clone();
+        let share = move || {
+            // After an error the restored bytes stay, and the next snapshot reports it.
+            if let Ok(copy) = draft.encode(SnapshotPurpose::Transfer) {
+                drop(current.replace_bytes(copy.snapshot));
+            }
+        };
+        self.tasks.blocking("raft-share", share).await;
+    }
+
+    /// Encodes and stores a snapshot, and passes it to openraft. Returns its last entry and its size.
+    async fn take_snapshot(&self, draft: Draft) -> Option<(EntryId, usize)> {
         let provenance = draft.provenance.clone();
         let encoded = self
             .tasks
@@ -232,9 +285,9 @@ impl MaintenanceTask {
             None => return None,
         };
 
-        let length = snapshot.snapshot.bytes.len() as u64;
+        let length = snapshot.snapshot.bytes.len();
         let limit = self.limits.sent_snapshot;
-        if length > limit {
+        if length as u64 > limit {
             tracing::error!(
                 length,
                 limit,
@@ -244,33 +297,19 @@ impl MaintenanceTask {
         }
 
         let last = snapshot.meta.last_log_id?;
-        match self.log.save_snapshot(&snapshot, provenance).await {
-            Ok(()) => self.announce(snapshot, last, is_replaced).await,
-            Err(_) if self.tasks.token().is_cancelled() => None,
-            Err(error) => {
+        if let Err(error) = self.log.save_snapshot(&snapshot, provenance).await {
+            if !self.tasks.token().is_cancelled() {
                 tracing::error!(%error, "cannot snapshot a group's state; its log keeps growing");
-                None
             }
+            return None;
         }
-    }
-
-    /// Passes a snapshot to openraft, and returns the purge that it allows.
-    async fn announce(
-        &self,
-        snapshot: RaftSnapshot,
-        last: EntryId,
-        is_replaced: bool,
-    ) -> Option<PurgePlan> {
-        let length = snapshot.snapshot.bytes.len();
         self.current.offer(snapshot);
 
         self.raft.trigger().snapshot().await.ok()?;
         let mut known = self.raft.watch_snapshot_progress();
-        if !matches!(timeout(SNAPSHOT_KNOWN, known.wait_until_ge(&Some(last))).await, Ok(Ok(_))) {
-            return None;
-        }
-
-        self.log.plan_purge(last.index, length, &self.limits, is_replaced)
+        let is_known =
+            matches!(timeout(SNAPSHOT_KNOWN, known.wait_until_ge(&Some(last))).await, Ok(Ok(_)));
+        is_known.then_some((last, length))
     }
 
     /// Purges as much of the plan as no member needs. Returns the time to try again for the rest.

@@ -50,6 +50,10 @@ impl RaftNode {
     /// Adds a learner. Returns when the change is committed, not when the member has caught up: see
     /// [`RaftNode::progress`].
     pub(crate) async fn add_learner(&self, member: MemberId) -> Result<(), ChangeError> {
+        if self.has_costly_log() {
+            Box::pin(self.snapshot_for_newcomer()).await;
+        }
+
         self.renew_lease().await;
         let added = self.call(self.raft().add_learner(member, (), false)).await;
         added?.map(|_| ()).map_err(change_error)

@@ -1,14 +1,20 @@
 //! The Raft node: one member in one incarnation of a group.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, AtomicU64},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64},
+    },
+    time::Duration,
 };
 
 use bytes::Bytes;
 use futures::FutureExt;
 use openraft::async_runtime::WatchReceiver;
-use tokio::sync::{Mutex, mpsc, watch};
+use tokio::{
+    sync::{Mutex, mpsc, oneshot, watch},
+    time::timeout,
+};
 
 use super::{
     StateError,
@@ -26,7 +32,7 @@ use super::{
     replicated::ReplicatedState,
     runtime::Runtime,
     shutdown::{LogSilencer, RaftShutdown},
-    snapshot::LatestSnapshot,
+    snapshot::{LatestSnapshot, SnapshotCause},
     stall::{ApplyCounter, StallDetector},
     type_config::Types,
     view::{AppliedPosition, MemberProgress, RaftView},
@@ -46,6 +52,9 @@ use crate::{
 };
 
 pub(super) type Raft = openraft::Raft<Types, Machine>;
+
+/// The longest time for which a newcomer waits for its snapshot. Other membership changes wait too.
+const NEWCOMER_WAIT: Duration = Duration::from_secs(2);
 
 /// The arguments of [`RaftNode::start`].
 pub(crate) struct NodeParts {
@@ -417,8 +426,28 @@ impl RaftNode {
 
     /// Makes a snapshot now, unless one is being made.
     pub(crate) async fn snapshot(&self) -> Result<(), Stopped> {
+        self.begin_snapshot(SnapshotCause::Request).await
+    }
+
+    /// Returns true if a newcomer would be faster with a new snapshot than with the log.
+    pub(crate) fn has_costly_log(&self) -> bool {
+        self.0.log.is_costlier_than(&self.0.latest)
+    }
+
+    /// Makes a snapshot that a newcomer gets in place of the log. If that fails or takes long, it gets the log.
+    pub(crate) async fn snapshot_for_newcomer(&self) {
+        let (waiting, done) = oneshot::channel();
+        let snapshot = async {
+            if self.begin_snapshot(SnapshotCause::Newcomer(waiting)).await.is_ok() {
+                let Err(_) = done.await;
+            }
+        };
+        let _ = timeout(NEWCOMER_WAIT, snapshot).await;
+    }
+
+    async fn begin_snapshot(&self, cause: SnapshotCause) -> Result<(), Stopped> {
         let begun = self.0.raft.with_state_machine(|machine| {
-            machine.begin_snapshot();
+            machine.begin_snapshot(cause);
             Box::pin(std::future::ready(()))
         });
         self.call_infallible(begun).await

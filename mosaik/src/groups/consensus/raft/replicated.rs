@@ -68,6 +68,11 @@ pub(crate) trait ReplicatedState: std::any::Any + Send + Sync {
         0
     }
 
+    /// Returns true if a snapshot that is made here shares most of its memory with the state.
+    fn shares_snapshots(&self) -> bool {
+        false
+    }
+
     /// Returns true while no snapshot may be made.
     fn defers_snapshot(&self) -> bool {
         false

@@ -25,6 +25,8 @@ struct Task {
     started: TokioInstant,
     /// The number of sleeps skipped since the task last slept.
     moments: Cell<u32>,
+    /// True if the task had to wait for the last message that it received.
+    has_waited: Cell<bool>,
     /// Shared by all tasks of the node.
     silence: LogSilencer,
 }
@@ -33,7 +35,8 @@ impl Task {
     fn new(seed: u64, silence: LogSilencer) -> Self {
         let seed = Cell::new(seed);
         let moments = Cell::new(0);
-        Self { seed, started: TokioInstant::now(), moments, silence }
+        let has_waited = Cell::new(false);
+        Self { seed, started: TokioInstant::now(), moments, has_waited, silence }
     }
 
     /// Returns the deadline to use, skipping sleeps of one `MOMENT`. Tokio would round each up to a
@@ -57,6 +60,16 @@ impl Runtime {
     /// Runs `future` with a seed. `silence` applies to the tasks that it spawns.
     pub(super) async fn seeded<F: Future>(seed: u64, silence: LogSilencer, future: F) -> F::Output {
         TASK.scope(Task::new(seed, silence), future).await
+    }
+
+    pub(super) fn record_receipt(has_waited: bool) {
+        let _ = TASK.try_with(|task| task.has_waited.set(has_waited));
+    }
+
+    /// Returns true, once, if this task was idle until its last message. All tasks that it had woken
+    /// before have then had their turn.
+    pub(super) fn take_was_idle() -> bool {
+        TASK.try_with(|task| task.has_waited.take()).unwrap_or(false)
     }
 }
 

@@ -1,8 +1,9 @@
 //! Builds snapshots, and stores the latest one.
 
-use std::{io, sync::Arc};
+use std::{convert::Infallible, io, sync::Arc};
 
 use openraft::RaftSnapshotBuilder;
+use tokio::sync::oneshot;
 
 use super::{
     replicated::{SnapshotSource, StateError},
@@ -36,6 +37,19 @@ impl LatestSnapshot {
         self.0.lock().clone()
     }
 
+    /// Returns its size in bytes; 0 if there is none.
+    pub(super) fn len(&self) -> usize {
+        self.0.lock().as_ref().map_or(0, |kept| kept.snapshot.bytes.len())
+    }
+
+    /// Keeps the bytes of `copy` in place of its own, if they are equal. Returns its own, which take
+    /// long to free.
+    pub(super) fn replace_bytes(&self, copy: SnapshotBody) -> Option<Rope> {
+        let mut current = self.0.lock();
+        let kept = current.as_mut().filter(|kept| kept.snapshot.hash == copy.hash)?;
+        Some(std::mem::replace(&mut kept.snapshot.bytes, copy.bytes))
+    }
+
     /// Keeps a snapshot, unless there is a later one.
     pub(super) fn offer(&self, snapshot: RaftSnapshot) {
         let mut current = self.0.lock();
@@ -55,6 +69,21 @@ pub(super) struct Draft {
     /// The lock only makes the draft `Sync`, which openraft requires.
     pub(super) state: Mutex<Box<dyn SnapshotSource>>,
 }
+
+/// The reason why a draft is queued.
+pub(super) enum SnapshotCause {
+    /// The log has reached its limit, as it has on the other members.
+    LongLog,
+    /// A part of this member waits for the snapshot, or the state was replaced.
+    Request,
+    /// A newcomer is to get the state in place of the log. The sender is dropped when it will.
+    Newcomer(oneshot::Sender<Infallible>),
+    /// The latest snapshot was received or loaded, and so shares no memory with the state.
+    Restore,
+}
+
+/// A draft in the queue of the maintenance task.
+pub(super) type QueuedDraft = Box<(Draft, SnapshotCause)>;
 
 #[derive(Clone, Copy)]
 pub(crate) enum SnapshotPurpose {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::{
     Format, MachineValues, RoleIncompatibility, Translate, Translation, ValueCheck,
-    description::MachineFormat,
+    description::{FormatId, MachineFormat},
     earlier::{EarlierVersion, migrate},
     translate_machine,
 };
@@ -43,6 +43,8 @@ pub(crate) enum FormatRole {
 #[derive(Debug)]
 pub(crate) struct FormatBinding {
     pub(crate) agreed: Arc<Format>,
+    /// Its id, which each request of a client needs.
+    pub(crate) agreed_id: FormatId,
     /// The index of the earlier version that holds it; `None` for the program's own machine.
     pub(crate) earlier: Option<usize>,
     /// From the agreed format to the declared one; `None` if they are equal.
@@ -54,7 +56,8 @@ pub(crate) struct FormatBinding {
 
 impl FormatBinding {
     pub(crate) fn equal(agreed: Arc<Format>) -> Self {
-        Self { agreed, earlier: None, up: None, down: None, is_partial: false }
+        let agreed_id = agreed.id();
+        Self { agreed, agreed_id, earlier: None, up: None, down: None, is_partial: false }
     }
 
     /// Returns `up` and `down`, unless the machine works in the agreed format.

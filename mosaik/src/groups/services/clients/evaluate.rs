@@ -114,7 +114,7 @@ impl ReadEvaluator {
         }
 
         match core.collection() {
-            Some(_) => Some(ReadTypes::Collection(binding.agreed.id())),
+            Some(_) => Some(ReadTypes::Collection(binding.agreed_id)),
             None => self.queries.get().map(|queries| queries.types),
         }
     }

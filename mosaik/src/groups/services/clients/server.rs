@@ -267,7 +267,7 @@ fn status(
             && !log.binding.is_partial
             && (core.collection().is_none() || core.results().is_confirmed()),
         generation: log.generation,
-        format: (known != Some(agreed.id())).then(|| agreed.encode()),
+        format: (known != Some(log.binding.agreed_id)).then(|| agreed.encode()),
         read_types: evaluator.read_types(core),
     })
 }
@@ -505,7 +505,8 @@ async fn log(
 
     let mut outcomes = Vec::new();
     let mut bytes = 0;
-    let mut known: Option<(Arc<Format>, FormatId)> = None;
+    let mut known: Option<(Arc<Format>, FormatId)> =
+        core.formats().log().map(|log| (log.binding.agreed.clone(), log.binding.agreed_id));
     for (mut outcome, format) in select_outcomes(collector.finish(), &calls) {
         if let ApplyOutcomeKind::Executed(reply) | ApplyOutcomeKind::Repeated(reply) = &outcome.kind
         {

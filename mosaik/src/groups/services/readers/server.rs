@@ -202,6 +202,10 @@ async fn start(
     }
 
     let node = serving_node(core)?;
+    if node.has_costly_log() && kept.may_make(Instant::now()) {
+        node.snapshot_for_newcomer().await;
+    }
+
     let log = core.formats().log()?;
     let snapshot = node.export_snapshot();
     let incarnation = node.incarnation();

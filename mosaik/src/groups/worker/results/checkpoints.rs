@@ -26,6 +26,9 @@ use crate::{
     id::PeerId,
 };
 
+/// Unless `snapshot_every` is set, forced checkpoints hash at most this many bytes for each command.
+const HASHED_PER_COMMAND: u64 = 256;
+
 #[derive(Debug, Default)]
 pub(crate) struct Checkpoints {
     pub(crate) schedule: CheckpointSchedule,
@@ -46,8 +49,15 @@ fn view(cx: &WorkerContext, active: &ActiveIncarnation) -> CheckpointView {
         leads: active.leads() && cx.core.results().read(|state| state.confirmation.is_confirmed()),
         refused: active.flags().refused,
         applied: cx.core.applied().index(),
-        interval: cx.config().snapshot_every(),
+        interval: interval(cx),
     }
+}
+
+/// Returns the number of commands after which a checkpoint is forced.
+fn interval(cx: &WorkerContext) -> u64 {
+    let config = cx.config();
+    let by_size = cx.core.monitors().size.bytes() / HASHED_PER_COMMAND;
+    config.snapshot_every.unwrap_or(by_size.max(config.snapshot_every()))
 }
 
 impl Checkpoints {

@@ -7,10 +7,15 @@
 use std::sync::atomic::Ordering;
 
 use super::{RaftLog, RaftLogState, content_len};
-use crate::groups::consensus::raft::limits::RaftLimits;
+use crate::groups::consensus::raft::{limits::RaftLimits, snapshot::LatestSnapshot};
 
 /// The most memory for those further entries, in snapshots: small ones are mostly overhead.
 const MAX_EXTRA_SNAPSHOTS: usize = 4;
+
+/// Replicating and applying an entry takes about as long as loading this many bytes of a snapshot.
+const ENTRY_COST: usize = 1024;
+/// The cost of making and sending any snapshot, in the same unit.
+const SNAPSHOT_OVERHEAD: usize = 1024 * 1024;
 
 /// The purge that a snapshot allows. Each field is the index of the first entry to keep.
 #[derive(Clone, Copy, Debug)]
@@ -44,15 +49,18 @@ impl RaftLog {
     /// Plans the purge after a snapshot of `length` bytes that ends at index `last`. The lag limits
     /// count back from the previous plan's target, since a member may get a snapshot just before
     /// the next one is made. If the state `is_replaced`, no entry is kept for new members, which may
-    /// not hold the format of those.
+    /// not hold the format of those. For a newcomer, at least the first entry goes: openraft sends the
+    /// snapshot only then.
     pub(in crate::groups::consensus::raft) fn plan_purge(
         &self,
         last: u64,
         length: usize,
         limits: &RaftLimits,
         is_replaced: bool,
+        is_for_newcomer: bool,
     ) -> Option<PurgePlan> {
         let upto = self.surplus(last, limits.keep_bytes).max(last.checked_sub(limits.keep_entries));
+        let upto = upto.or(is_for_newcomer.then_some(0));
         let target = if is_replaced { last } else { upto? } + 1;
 
         let mut inner = self.inner.lock();
@@ -61,6 +69,24 @@ impl RaftLog {
             [0, length].map(|extra| inner.first_within(previous, extra, limits));
         let for_silent = if is_replaced { target } else { for_silent };
         Some(PurgePlan { target, for_silent, for_responsive })
+    }
+
+    /// Returns true if a newcomer would take longer for its part of the log than for a new snapshot. That
+    /// part begins after the latest snapshot, unless the log is whole.
+    pub(in crate::groups::consensus::raft) fn is_costlier_than(
+        &self,
+        latest: &LatestSnapshot,
+    ) -> bool {
+        let covered = latest.get().and_then(|snapshot| snapshot.meta.last_log_id);
+        let snapshot_cost = SNAPSHOT_OVERHEAD + latest.len();
+
+        let inner = self.inner.lock();
+        let first = inner.purged.and(covered).map_or(0, |id| id.index + 1);
+        let mut log_cost = 0;
+        inner.entries.range(inner.clamped(first)..).any(|slot| {
+            log_cost += ENTRY_COST + content_len(&slot.entry);
+            log_cost > snapshot_cost
+        })
     }
 
     /// Returns the index of the first entry that is still kept for lagging members.

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::groups::{
     consensus::raft::{
-        RaftLimits, RaftServeError,
+        RaftLimits, RaftNode, RaftServeError,
         fuzzing::sample_head,
         messages::{Address, SnapshotHeader, encode},
         type_config::{Vote, entry_id},
@@ -259,4 +259,49 @@ async fn snapshot_from_a_non_leader_is_refused_by_header() {
     let before = Address { incarnation: IncarnationId::default(), ..right };
     assert_eq!(admits(leader, &head(before, term, leader), length), gone);
     assert_eq!(admits(leader, &Bytes::from_static(&[7; 20]), length), malformed);
+}
+
+#[tokio::test(start_paused = true)]
+async fn newcomer_gets_the_state_only_if_the_log_costs_more() {
+    let mut cluster = Cluster::founded(1, RaftLimits::default()).await;
+    let leader = cluster.nodes[&1].clone();
+    let mut commands = 0;
+    let mut restores_after = async |cluster: &mut Cluster, entries: u64, newcomer: u64| {
+        for _ in 0..entries {
+            leader.propose(adding(&[1])).await.unwrap().committed().await.unwrap();
+        }
+        commands += entries;
+
+        cluster.start(newcomer).await;
+        leader.add_learner(member(newcomer)).await.unwrap();
+        cluster.agree(commands).await;
+        cluster.states[&newcomer].get().restored
+    };
+
+    assert_eq!(restores_after(&mut cluster, 100, 2).await, 0);
+    assert_eq!(restores_after(&mut cluster, 1000, 3).await, 1);
+    assert_eq!(cluster.states[&2].get().restored, 0, "the log is kept for the others");
+    assert!(!leader.has_costly_log());
+}
+
+#[tokio::test(start_paused = true)]
+async fn members_take_turns_with_a_large_snapshot() {
+    let cluster = Cluster::founded(3, RaftLimits { snapshot_every: 10, ..small() }).await;
+    let covered = |node: &RaftNode| node.export_snapshot().next;
+    for state in cluster.states.values() {
+        state.0.lock().unwrap().ballast = vec![7; 3 << 20];
+    }
+    cluster.commit(&adding(&[1; 10])).await;
+    cluster
+        .until("all have a snapshot", |it| it.nodes.values().all(|node| covered(node) > 0))
+        .await;
+
+    let next = cluster.nodes[&1].log_end().unwrap() + 1;
+    cluster.commit(&adding(&[1; 10])).await;
+    for done in 1..=3 {
+        let count =
+            |cluster: &Cluster| cluster.nodes.values().filter(|node| covered(node) > next).count();
+        cluster.until("a further member has one", |cluster| count(cluster) >= done).await;
+        assert_eq!(count(&cluster), done);
+    }
 }
