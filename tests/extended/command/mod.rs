@@ -1,5 +1,6 @@
 //! The `mosaik` command, as a process, against nodes in this one.
 
+mod carriers;
 mod doctor;
 mod operating;
 mod results;
