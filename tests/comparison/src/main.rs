@@ -46,8 +46,9 @@ type Measure = for<'a> fn(&'a Case) -> BoxFuture<'a, Result<Option<Samples>>>;
 /// The time that a cell may take beyond its runs, before it is killed.
 const CELL_TIMEOUT: Duration = Duration::from_secs(300);
 
-const SYSTEMS: [(&str, Measure); 11] = [
+const SYSTEMS: [(&str, Measure); 12] = [
     ("mosaik", |case| mosaik::measure(case).boxed()),
+    ("mosaik TCP", |case| mosaik::measure(case).boxed()),
     ("iroh", |case| iroh::measure(case).boxed()),
     ("NATS", |case| nats::measure(case, false).boxed()),
     ("NATS TLS", |case| nats::measure(case, true).boxed()),
@@ -140,7 +141,7 @@ async fn print_table(args: Args) -> Result<()> {
                 Err(error) => {
                     let (name, _) = SYSTEMS[system];
                     eprintln!("{name} has failed in \"{}\": {error:#}", WORKLOADS[row]);
-                    has_mosaik_failed |= name == "mosaik";
+                    has_mosaik_failed |= name.starts_with("mosaik");
                 }
             }
             line += " |";
@@ -186,6 +187,10 @@ async fn run_cell(args: &Args, row: usize, system: usize) -> Result<String> {
     command.arg("--dir").arg(dir.path()).args(args.switches.then_some("--switches"));
     command.args(["--seconds", &args.seconds.to_string()]);
     command.args(["--latency-seconds", &args.latency_seconds.to_string()]);
+
+    if SYSTEMS[system].0 == "mosaik TCP" {
+        command.env(mosaik::TCP_LANES, "true");
+    }
 
     let process = command.process_group(0).stdout(Stdio::piped()).spawn()?;
     let _group = ProcessGroup(process.id().context("no process")?);

@@ -27,6 +27,9 @@ use crate::{
     workload::{Case, PAYLOAD, Samples, Storage, Workload},
 };
 
+/// The variable that turns on TCP lanes in the process of a cell, and so in its members.
+pub const TCP_LANES: &str = "COMPARISON_TCP_LANES";
+
 type Store = Map<String, Bytes>;
 
 #[mosaik::data]
@@ -107,6 +110,7 @@ pub async fn measure(case: &Case) -> Result<Option<Samples>> {
 fn node(port: u16, bootstrap: Vec<EndpointAddr>) -> NetworkBuilder {
     let discovery = discovery::Config::builder().with_local(false).with_bootstrap(bootstrap);
     let builder = Network::builder("comparison").offline().with_discovery(discovery);
+    let builder = builder.with_tcp_lanes(std::env::var_os(TCP_LANES).is_some());
     builder.bind(SocketAddr::from(([127, 0, 0, 1], port)))
 }
 
