@@ -6,14 +6,14 @@
 
 use std::path::Path;
 
-use mosaik_tests::hostile::{Attack, withstand};
+use mosaik_tests::hostile::{Attack, Carrier, withstand};
 
 macro_rules! attacks {
     ($($name:ident: $attack:ident,)*) => {
         $(
             #[test]
             fn $name() {
-                harms_nobody(Attack::$attack);
+                harms_nobody(Attack::$attack, Carrier::Quic);
             }
         )*
 
@@ -46,6 +46,23 @@ attacks! {
     lies_in_gossip_harm_nobody: GossipLies,
     floods_of_gossip_harm_nobody: GossipFlood,
     hostile_files_and_links_harm_nobody: LocalFiles,
+    noise_instead_of_tls_harms_nobody: TlsGarbage,
+    silent_tcp_connections_harm_nobody: TcpSilence,
+    wrong_tokens_over_tcp_harm_nobody: TcpWrongToken,
+    malformed_tcp_records_harm_nobody: RecordGarbage,
+    floods_of_tcp_streams_harm_nobody: TcpStreamFlood,
+    skipped_tcp_stream_ids_harm_nobody: TcpSkippedStreams,
+    tcp_streams_of_the_wrong_direction_harm_nobody: TcpWrongDirection,
+    tiny_frames_and_padding_over_tcp_harm_nobody: WastefulRecords,
+    unread_tcp_sockets_harm_nobody: TcpNeverReads,
+    noise_on_kept_streams_harms_nobody: KeptGarbage,
+}
+
+#[test]
+fn attacks_on_quic_lanes_harm_no_pair_over_tcp() {
+    for attack in [Attack::BulkGarbage, Attack::NeverReads, Attack::LyingProducer] {
+        harms_nobody(attack, Carrier::Tcp);
+    }
 }
 
 #[test]
@@ -55,8 +72,8 @@ fn every_attack_is_tested() {
     }
 }
 
-fn harms_nobody(attack: Attack) {
-    let outcome = withstand(Path::new(env!("CARGO_BIN_EXE_hostile")), attack)
+fn harms_nobody(attack: Attack, carrier: Carrier) {
+    let outcome = withstand(Path::new(env!("CARGO_BIN_EXE_hostile")), attack, carrier)
         .unwrap_or_else(|error| panic!("{attack}: {error:#}"));
     println!("{outcome}\n    refused: {}", outcome.refused);
     let expected = attack.expected();

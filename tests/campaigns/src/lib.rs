@@ -1,6 +1,6 @@
 //! Harnesses that run nodes under seeded faults, simulated or as processes.
 
-use mosaik_tests::{Process, http_get, netns, scaled, secs, trace};
+use mosaik_tests::{Process, hostile::Carrier, http_get, netns, scaled, secs, trace};
 
 pub mod attested;
 pub mod campaign;

@@ -8,6 +8,7 @@ use iroh::EndpointAddr;
 use mosaik::UniqueId;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use super::node::Carrier;
 use super::peer::{Attacker, Session, entered, noise};
 use super::wire;
 
@@ -17,6 +18,7 @@ mod files;
 mod producers;
 mod strangers;
 mod streams;
+mod tcp;
 
 macro_rules! attacks {
     ($($(#[$doc:meta])* $name:ident = $text:literal,)*) => {
@@ -90,6 +92,26 @@ attacks! {
     GossipFlood = "gossip-flood",
     /// Files and links that no node would write, in the local directory.
     LocalFiles = "local-files",
+    /// Noise on the TCP port, in place of TLS or after its first bytes.
+    TlsGarbage = "tls-garbage",
+    /// Hundreds of TCP connections that send nothing.
+    TcpSilence = "tcp-silence",
+    /// A right TLS handshake, and then a token that the node never gave out.
+    TcpWrongToken = "tcp-wrong-token",
+    /// Malformed and oversized records on a TCP lane.
+    RecordGarbage = "record-garbage",
+    /// Streams without end on TCP lanes, for no slot or without a header.
+    TcpStreamFlood = "tcp-stream-flood",
+    /// Streams on TCP lanes whose ids skip as many as QMux allows.
+    TcpSkippedStreams = "tcp-skipped-streams",
+    /// Streams of the direction that a TCP lane does not have.
+    TcpWrongDirection = "tcp-wrong-direction",
+    /// Records of tiny frames, or of padding, for a stream that is not read.
+    WastefulRecords = "wasteful-records",
+    /// Subscribers that never read their TCP socket, and cause ever more to be sent on it.
+    TcpNeverReads = "tcp-never-reads",
+    /// Garbage on kept streams, and too many of them, on the control lane and on a TCP lane.
+    KeptGarbage = "kept-garbage",
 }
 
 impl fmt::Display for Attack {
@@ -182,7 +204,27 @@ impl Attack {
                 | Self::SlowHello
                 | Self::BodiesGarbage
                 | Self::LocalFiles
+                | Self::TlsGarbage
+                | Self::TcpSilence
+                | Self::TcpWrongToken
         )
+    }
+
+    /// Returns the carrier that the node must have, if the attack needs one.
+    pub(super) const fn carrier(self) -> Option<Carrier> {
+        match self {
+            Self::TlsGarbage
+            | Self::TcpSilence
+            | Self::TcpWrongToken
+            | Self::RecordGarbage
+            | Self::TcpStreamFlood
+            | Self::TcpSkippedStreams
+            | Self::TcpWrongDirection
+            | Self::WastefulRecords
+            | Self::TcpNeverReads
+            | Self::KeptGarbage => Some(Carrier::Tcp),
+            _ => None,
+        }
     }
 
     /// Returns the number of identities that attack at once.
@@ -201,12 +243,16 @@ impl Attack {
             Self::SilentConnections | Self::SlowHello => {
                 &[&["timeout", "no_capacity", "unexpected_close"]]
             }
-            Self::HalfOpenStreams => &[&["timeout", "no_capacity"]],
+            Self::HalfOpenStreams | Self::TcpSilence => &[&["timeout", "no_capacity"]],
             Self::HelloGarbage
             | Self::BodiesGarbage
             | Self::StreamGarbage
-            | Self::SignalGarbage => &[&["protocol_violation"]],
-            Self::BulkGarbage | Self::LogGarbage => {
+            | Self::SignalGarbage
+            | Self::TcpWrongToken
+            | Self::RecordGarbage
+            | Self::TcpWrongDirection
+            | Self::WastefulRecords => &[&["protocol_violation"]],
+            Self::BulkGarbage | Self::LogGarbage | Self::TcpStreamFlood => {
                 &[&["protocol_violation"], &["stream_not_found"]]
             }
             Self::WordGarbage => &[&["unknown_messages"]],
@@ -218,6 +264,10 @@ impl Attack {
             Self::GossipLies => &[&["forged", "malformed"]],
             Self::GossipFlood => &[&["flooded"]],
             Self::LocalFiles => &[&["malformed"], &["oversized"], &["forged"], &["foreign"]],
+            Self::TlsGarbage => &[&["failed"]],
+            Self::TcpSkippedStreams => &[&["protocol_violation", "stream_not_found"]],
+            Self::TcpNeverReads => &[&["stream_not_found"]],
+            Self::KeptGarbage => &[&["protocol_violation"], &["no_capacity"]],
             // These are refused when they have gone on for long.
             Self::Crowd
             | Self::NeverReads
@@ -235,6 +285,12 @@ impl Attack {
             Self::HalfOpenStreams => Duration::from_millis(7500),
             // Leave time for the partial items to be aborted and counted.
             Self::BegunDatums => producers::BROKEN_OFF.saturating_mul(2),
+            // Leave time for the node's memory to grow.
+            Self::TcpStreamFlood | Self::TcpSkippedStreams | Self::WastefulRecords => {
+                Duration::from_secs(4)
+            }
+            // A write to a full socket times out after five seconds.
+            Self::TcpNeverReads => Duration::from_secs(8),
             _ => Duration::ZERO,
         }
     }
@@ -273,6 +329,16 @@ impl Attack {
             Self::GossipLies => discovery::gossip_lies(aim).await,
             Self::GossipFlood => discovery::gossip_flood(aim).await,
             Self::LocalFiles => files::local_files(aim).await,
+            Self::TlsGarbage => tcp::tls_garbage(aim).await,
+            Self::TcpSilence => tcp::silence(aim).await,
+            Self::TcpWrongToken => tcp::wrong_token(aim).await,
+            Self::RecordGarbage => tcp::record_garbage(aim).await,
+            Self::TcpStreamFlood => tcp::stream_flood(aim, number).await,
+            Self::TcpSkippedStreams => tcp::skipped_streams(aim).await,
+            Self::TcpWrongDirection => tcp::wrong_direction(aim).await,
+            Self::WastefulRecords => tcp::wasteful_records(aim, number).await,
+            Self::TcpNeverReads => tcp::never_reads(aim, number).await,
+            Self::KeptGarbage => tcp::kept_garbage(aim).await,
         }
     }
 }

@@ -10,7 +10,7 @@ use std::{
 
 use anyhow::Context;
 
-use super::{attacks::Attack, pair::Pair};
+use super::{attacks::Attack, node::Carrier, pair::Pair};
 use crate::{scaled, secs};
 
 /// The memory limit of the attacked node in MiB (256 MB).
@@ -100,12 +100,18 @@ impl fmt::Display for Outcome {
 }
 
 /// One attack on a node that was not attacked before, and what it costs the honest pair.
+/// The pair uses `carrier`, unless the attack needs another.
 ///
 /// # Errors
 /// When the node or its honest peer ends, stands still or panics, or something that was sent does
 /// not come.
-pub fn measure(program: &Path, attack: Attack, scale: Scale) -> anyhow::Result<Outcome> {
-    let mut pair = Pair::start(program)?;
+pub fn measure(
+    program: &Path,
+    attack: Attack,
+    carrier: Carrier,
+    scale: Scale,
+) -> anyhow::Result<Outcome> {
+    let mut pair = Pair::start(program, attack.carrier().unwrap_or(carrier))?;
     let outcome = run(&mut pair, attack, scale)?;
     pair.end()?;
     Ok(outcome)
@@ -116,8 +122,8 @@ pub fn measure(program: &Path, attack: Attack, scale: Scale) -> anyhow::Result<O
 ///
 /// # Errors
 /// As those of [`measure`].
-pub fn withstand(program: &Path, attack: Attack) -> anyhow::Result<Outcome> {
-    let mut pair = Pair::start(program)?;
+pub fn withstand(program: &Path, attack: Attack, carrier: Carrier) -> anyhow::Result<Outcome> {
+    let mut pair = Pair::start(program, attack.carrier().unwrap_or(carrier))?;
     let mut lasts = SHORTEST;
     let outcome = loop {
         let scale = Scale { quiet: Duration::from_millis(100), attack: lasts };

@@ -12,28 +12,39 @@ use std::{
 };
 
 use anyhow::{Context, ensure};
+use clap::ValueEnum;
 use mosaik::{
     Bytes, Network,
     discovery::{Config, NodeTicket},
     futures::{SinkExt, StreamExt},
     streams::producer::OnLag,
 };
+use serde::{Deserialize, Serialize};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, stdin},
     net::TcpStream,
     time::sleep,
 };
 
+/// The carrier of the bulk and log lanes between honest nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
+pub enum Carrier {
+    /// QUIC, as by default
+    Quic,
+    /// TLS over TCP
+    Tcp,
+}
+
 /// Runs the attacked node. It discovers peers in `directory`, consumes `honest`, checks for gaps,
 /// and answers each input line with its received count and refusals.
 ///
 /// # Errors
 /// When it cannot start, or something that was sent did not come.
-pub async fn attacked(name: &str, directory: &Path) -> anyhow::Result<()> {
+pub async fn attacked(name: &str, directory: &Path, carrier: Carrier) -> anyhow::Result<()> {
     let metrics = "127.0.0.1:0".parse()?;
     let discovery = Config::builder().with_mdns(false).with_local_directory(directory);
     let builder = crate::lone(name).with_discovery(discovery).with_prometheus_addr(metrics);
-    let network = builder.build().await?;
+    let network = builder.with_tcp_lanes(carrier == Carrier::Tcp).build().await?;
     println!("{}", network.local().ticket());
     let received = Arc::new(AtomicU64::new(0));
     let mut honest = network.streams().consumer::<u64>().with_stream_id("honest").build();
@@ -118,9 +129,9 @@ async fn refused(network: &Network) -> anyhow::Result<BTreeMap<String, u64>> {
 /// stays until killed so that the last items can arrive.
 ///
 /// # Errors
-/// When it cannot start or reach the other.
-pub async fn honest(name: &str, ticket: &NodeTicket) -> anyhow::Result<()> {
-    let network = crate::lone(name).build().await?;
+/// When it cannot start or reach the other, or has lost its carrier at the end.
+pub async fn honest(name: &str, ticket: &NodeTicket, carrier: Carrier) -> anyhow::Result<()> {
+    let network = crate::lone(name).with_tcp_lanes(carrier == Carrier::Tcp).build().await?;
     println!("{}", network.local().ticket());
     network.discovery().sync_with(ticket.address().clone()).await?;
     let mut producer = network.streams().producer::<u64>().with_stream_id("honest").build()?;
@@ -137,6 +148,10 @@ pub async fn honest(name: &str, ticket: &NodeTicket) -> anyhow::Result<()> {
         while lines.next_line().await?.is_some() {
             println!("{}", received.load(Ordering::Relaxed));
         }
+
+        let report = network.inspector().describe(network.local().id()).await?;
+        let uses_tcp = report.tcp_peers.contains(&ticket.address().id);
+        ensure!(uses_tcp == (carrier == Carrier::Tcp), "the lanes do not use {carrier:?}");
         stopped.store(true, Ordering::Relaxed);
         pending::<anyhow::Result<()>>().await
     };

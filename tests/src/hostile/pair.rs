@@ -10,9 +10,10 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
+use clap::ValueEnum;
 use tempfile::TempDir;
 
-use super::attacks::Attack;
+use super::{attacks::Attack, node::Carrier};
 use crate::{Process, scaled, secs};
 
 /// The timeout for a process's response, allowing for a busy machine.
@@ -108,13 +109,14 @@ pub(super) struct Pair {
 
 impl Pair {
     /// Starts the pair with the `hostile` program.
-    pub(super) fn start(program: &Path) -> anyhow::Result<Self> {
+    pub(super) fn start(program: &Path, carrier: Carrier) -> anyhow::Result<Self> {
+        let carrier = carrier.to_possible_value().context("a carrier with a name")?;
         let name = crate::unique_name();
         let directory = crate::private_dir()?;
         let path = directory.path().to_str().context("a path of ASCII characters")?;
-        let mut node = Program::start(program, &["node", &name, path])?;
+        let mut node = Program::start(program, &["node", &name, path, carrier.get_name()])?;
         let ticket = node.line(PATIENCE)?;
-        let mut honest = Program::start(program, &["honest", &name, &ticket])?;
+        let mut honest = Program::start(program, &["honest", &name, &ticket, carrier.get_name()])?;
         honest.line(PATIENCE)?;
         let program = program.into();
         let mut pair = Self { program, name, ticket, directory, node, honest };

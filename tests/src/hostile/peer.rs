@@ -38,6 +38,7 @@ pub struct Attacker {
     pub(super) network: UniqueId,
     pub(super) target: EndpointAddr,
     pub(super) start: u64,
+    pub(super) capabilities: u64,
     /// The streams that its record advertises.
     pub(super) streams: Vec<UniqueId>,
 }
@@ -75,7 +76,15 @@ impl Attacker {
             .bind()
             .await?;
         let network = UniqueId::from(network);
-        Ok(Self { key, endpoint, network, target, start: wire::now(), streams: Vec::new() })
+        Ok(Self {
+            key,
+            endpoint,
+            network,
+            target,
+            start: wire::now(),
+            capabilities: 0,
+            streams: Vec::new(),
+        })
     }
 
     /// A connection as any stranger gets one.
@@ -112,7 +121,7 @@ impl Attacker {
     pub(super) fn opening(&self, conn: &Connection, role: u8) -> anyhow::Result<Opening> {
         Ok(Opening {
             version: 3,
-            capabilities: 0,
+            capabilities: self.capabilities,
             start: self.start,
             clock_ms: i64::try_from(wire::now() / 1000)?,
             holds: None,
@@ -185,10 +194,7 @@ impl Attacker {
     /// # Errors
     /// When it is not granted.
     pub async fn bulk(&self, session: &mut Session) -> anyhow::Result<Connection> {
-        write_message(&mut session.send, &wire::Signal::AskBulk).await?;
-        let token = timeout(PATIENCE, read_message::<wire::Signal>(&mut session.recv)).await??;
-        let wire::Signal::BulkToken(token) = token else { bail!("not a token") };
-        self.show(wire::BULK, token).await
+        self.show(wire::BULK, session.request_token(wire::BULK).await?).await
     }
 
     /// Asks for the log lane, and shows the token that comes.
@@ -196,10 +202,7 @@ impl Attacker {
     /// # Errors
     /// When it is not granted.
     pub async fn log(&self, session: &mut Session) -> anyhow::Result<Connection> {
-        write_message(&mut session.send, &wire::Signal::AskLog).await?;
-        let token = timeout(PATIENCE, read_message::<wire::Signal>(&mut session.recv)).await??;
-        let wire::Signal::LogToken(token) = token else { bail!("not a token") };
-        self.show(wire::LOG, token).await
+        self.show(wire::LOG, session.request_token(wire::LOG).await?).await
     }
 
     async fn show(&self, lane: &'static [u8], token: [u8; 16]) -> anyhow::Result<Connection> {
@@ -221,6 +224,18 @@ impl Session {
         let (mut send, recv) = timeout(PATIENCE, self.conn.open_bi()).await??;
         send.write_all(&[kind]).await?;
         Ok((send, recv))
+    }
+
+    /// Asks for the lane with this ALPN, and returns its token.
+    pub(super) async fn request_token(&mut self, lane: &[u8]) -> anyhow::Result<[u8; 16]> {
+        let request = if lane == wire::BULK { wire::Signal::AskBulk } else { wire::Signal::AskLog };
+        write_message(&mut self.send, &request).await?;
+
+        match (timeout(PATIENCE, read_message(&mut self.recv)).await??, lane) {
+            (wire::Signal::BulkToken(token), wire::BULK)
+            | (wire::Signal::LogToken(token), wire::LOG) => Ok(token),
+            _ => bail!("not the lane's token"),
+        }
     }
 }
 

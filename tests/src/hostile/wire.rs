@@ -19,6 +19,9 @@ pub(super) const SUBSCRIBE: u8 = 3;
 pub(super) const BOND: u8 = 5;
 pub(super) const HEARTBEAT: u8 = 6;
 pub(super) const GROUP: u8 = 8;
+pub(super) const KEPT_CALLS: u8 = 10;
+/// The capabilities of a node that keeps streams for calls, and has TCP lanes.
+pub(super) const KEPT_CALLS_AND_TCP_LANES: u64 = 8 | 16;
 
 pub(super) type Version = (u64, u64);
 

@@ -1,16 +1,28 @@
-//! The UDP forwarder, which carries every packet between members, and drops, delays or repeats it.
+//! The forwarder, which carries every packet between members, and drops, delays or repeats it.
 
-use std::{collections::BTreeSet, io, sync::Arc, time::Duration};
+mod tcp;
+
+use std::{
+    collections::BTreeSet,
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::{
-    net::UdpSocket,
+    net::{TcpListener, UdpSocket},
     runtime::{Builder, Runtime},
     sync::watch,
     time::sleep,
 };
 
+use self::tcp::TcpForwarder;
 use super::namespaces::{private_address, public_address};
+use crate::Carrier;
 
 /// The longest extra delay of a packet that later ones are to overtake.
 const REORDER_MAX_MS: u64 = 30;
@@ -48,13 +60,14 @@ pub struct ForwardingRules {
 
 /// Forwards on a thread of its own until it is dropped.
 #[derive(Debug)]
-pub struct UdpForwarder {
+pub struct Forwarder {
     rules: watch::Sender<ForwardingRules>,
+    tcp_bytes: Arc<AtomicU64>,
     _runtime: Runtime,
 }
 
-impl UdpForwarder {
-    pub fn start(nodes: usize, seed: u64) -> io::Result<Self> {
+impl Forwarder {
+    pub fn start(nodes: usize, seed: u64, carrier: Carrier) -> io::Result<Self> {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let bind = |node| runtime.block_on(UdpSocket::bind(public_address(node)));
         let sockets = (0..nodes).map(bind).collect::<io::Result<Arc<[_]>>>()?;
@@ -63,7 +76,21 @@ impl UdpForwarder {
             let links = (0..nodes).map(|_| StdRng::seed_from_u64(rng.random())).collect();
             runtime.spawn(forward(to, sockets.clone(), links, rules.subscribe()));
         }
-        Ok(Self { rules, _runtime: runtime })
+
+        let tcp_bytes = Arc::<AtomicU64>::default();
+        if carrier == Carrier::Tcp {
+            for to in 0..nodes {
+                let listener = runtime.block_on(TcpListener::bind(public_address(to)))?;
+                let tcp = TcpForwarder { rules: rules.subscribe(), bytes: tcp_bytes.clone() };
+                runtime.spawn(tcp.accept(listener, to, nodes, rng.random()));
+            }
+        }
+        Ok(Self { rules, tcp_bytes, _runtime: runtime })
+    }
+
+    /// Returns the bytes that TCP connections have carried after their handshakes.
+    pub fn tcp_bytes(&self) -> u64 {
+        self.tcp_bytes.load(Relaxed)
     }
 
     pub fn change(&self, change: impl FnOnce(&mut ForwardingRules)) {

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 
 use super::{
     cluster::ProcessCluster,
-    forwarder::UdpForwarder,
+    forwarder::Forwarder,
     protocol::{FaultRunSpec, now_us},
     verdict::FaultRunVerdict,
 };
@@ -19,7 +19,7 @@ const DRAIN: Duration = Duration::from_millis(300);
 /// Stops the forwarder under a serving group. All members must go on sending, receive nothing and
 /// complete no operation, until the forwarder runs again.
 pub fn prove(spec: &FaultRunSpec) -> Result<FaultRunVerdict> {
-    let forwarder = UdpForwarder::start(NODES, spec.seed)?;
+    let forwarder = Forwarder::start(NODES, spec.seed, spec.carrier)?;
     let mut cluster = ProcessCluster::new(spec, NODES)?;
     cluster.revive()?;
     cluster.require_service()?;
@@ -38,7 +38,7 @@ pub fn prove(spec: &FaultRunSpec) -> Result<FaultRunVerdict> {
     let mut later = cluster.history.operations.iter().filter(|it| it.invoked_us > stopped_us);
     ensure!(later.all(|it| it.found().is_none()), "an operation completed without the forwarder");
 
-    let _forwarder = UdpForwarder::start(NODES, spec.seed)?;
+    let _forwarder = Forwarder::start(NODES, spec.seed, spec.carrier)?;
     cluster.require_service()?;
     Ok(FaultRunVerdict::default())
 }

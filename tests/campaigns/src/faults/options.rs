@@ -21,6 +21,7 @@ use super::{
     protocol::{FaultRunSpec, RunWorkload},
     rollout::{RolloutOptions, RolloutPlan, ShopBuild},
 };
+use crate::Carrier;
 
 /// Runs a group in real processes under seeded faults, and checks its history.
 ///
@@ -45,6 +46,9 @@ pub struct FaultOptions {
     /// rollout]
     #[arg(long)]
     pub storage: Option<MemberStorage>,
+    /// The carrier of the members' bulk and log lanes
+    #[arg(long, default_value = "quic")]
+    pub carrier: Carrier,
     /// Enable a bug in every member, and stop at the first violation
     #[arg(long)]
     pub inject: Option<InjectedBug>,
@@ -167,6 +171,11 @@ impl FaultOptions {
         if let Some((option, _)) = self.deciding().find(|(option, _)| others.contains(option)) {
             bail!("`--scenario rollout` takes no `--{option}`");
         }
+        // All nodes of a rollout have one IP address, so a cut would miss the connections that a node dials.
+        ensure!(
+            self.carrier == Carrier::Quic || !self.rollout.has_partitions(),
+            "`--carrier tcp` takes `--faults` only with `--change behaviour`"
+        );
         if self.rollout.changes_behaviour() {
             return self.validate_behaviour();
         }
@@ -232,7 +241,16 @@ impl FaultOptions {
         };
         let (storage, inject, dir) = (self.storage(), self.inject, dir.to_owned());
         let scenario = scenario.and_then(ScenarioChoice::faults);
-        FaultRunSpec { seed, workload, storage, scenario, nodes, inject, dir }
+        FaultRunSpec {
+            seed,
+            workload,
+            storage,
+            carrier: self.carrier,
+            scenario,
+            nodes,
+            inject,
+            dir,
+        }
     }
 
     /// Returns the names and values of the options that decide, with its seed, what a run does.
@@ -244,6 +262,7 @@ impl FaultOptions {
         let all = [
             ("quorum", quorum.map(name)),
             ("storage", storage.map(name)),
+            ("carrier", (self.carrier != Carrier::Quic).then(|| name(self.carrier))),
             ("workload", self.workload.map(name)),
             ("inject", self.inject.map(name)),
         ];

@@ -14,7 +14,7 @@ use super::{
     rollout::RolloutPlan,
     services::ServiceEvent,
 };
-use crate::{scaled, secs};
+use crate::{Carrier, scaled, secs};
 
 /// The environment variable with a child process's [`HarnessRole`].
 pub const ROLE: &str = "FAULTS_ROLE";
@@ -37,6 +37,7 @@ pub struct FaultRunSpec {
     pub seed: u64,
     pub workload: RunWorkload,
     pub storage: MemberStorage,
+    pub carrier: Carrier,
     /// The only scenario of an elastic run, if the seed does not choose them.
     pub scenario: Option<FaultScenario>,
     /// The number of members of an elastic run, if the seed does not choose it.

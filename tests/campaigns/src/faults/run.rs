@@ -9,14 +9,14 @@ use anyhow::{Result, ensure};
 use self::elastic::ElasticExecutor;
 use super::{
     cluster::ProcessCluster,
-    forwarder::{ForwardingRules, UdpForwarder},
+    forwarder::{Forwarder, ForwardingRules},
     model::WorkloadKind,
     options::MemberStorage,
     plan::{FaultRunPlan, FaultScenario, FaultStep, links},
     protocol::{FaultRunSpec, HarnessRequest, RunWorkload, now_us},
     verdict::{FaultRunVerdict, RecoveryTimes},
 };
-use crate::{scaled, secs};
+use crate::{Carrier, scaled, secs};
 
 /// The fewest operations with a response in a run that passes.
 const MIN_OPERATIONS: usize = 1_000;
@@ -28,7 +28,7 @@ pub fn run(spec: &FaultRunSpec) -> Result<FaultRunVerdict> {
     let mut executor = FaultPlanExecutor {
         spec,
         nodes: plan.nodes,
-        forwarder: UdpForwarder::start(plan.nodes, spec.seed)?,
+        forwarder: Forwarder::start(plan.nodes, spec.seed, spec.carrier)?,
         cluster: ProcessCluster::new(spec, plan.nodes)?,
         last_kill: None,
     };
@@ -45,13 +45,18 @@ pub fn run(spec: &FaultRunSpec) -> Result<FaultRunVerdict> {
     if let Err(error) = ended {
         verdict.undecided.insert(0, format!("{error:#}"));
     }
+
+    verdict.tcp_bytes = executor.forwarder.tcp_bytes();
+    if spec.carrier == Carrier::Tcp && verdict.tcp_bytes == 0 {
+        verdict.undecided.push("no lane carried bytes over TCP".into());
+    }
     Ok(verdict)
 }
 
 struct FaultPlanExecutor<'a> {
     spec: &'a FaultRunSpec,
     nodes: usize,
-    forwarder: UdpForwarder,
+    forwarder: Forwarder,
     cluster: ProcessCluster,
     /// The node that last lost its log, and the time in microseconds.
     last_kill: Option<(usize, u64)>,

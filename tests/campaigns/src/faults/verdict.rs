@@ -23,6 +23,9 @@ pub struct FaultRunVerdict {
     /// The summary of a rollout that changes behaviour.
     #[serde(default)]
     pub results: Option<String>,
+    /// The bytes that the forwarder has carried on TCP lanes.
+    #[serde(default)]
+    pub tcp_bytes: u64,
     pub seconds: f64,
     pub violations: Vec<String>,
     /// The reasons why the run shows neither a violation nor the absence of one.
@@ -70,6 +73,9 @@ impl FaultRunVerdict {
 impl fmt::Display for FaultRunVerdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} operations, ", self.operations)?;
+        if self.tcp_bytes > 0 {
+            write!(f, "{} kB over TCP, ", self.tcp_bytes.div_ceil(1000))?;
+        }
         self.results.iter().try_for_each(|results| write!(f, "{results}, "))?;
         match (self.replays, self.rollout) {
             (Some(replays), _) => write!(f, "{replays} | "),

@@ -15,7 +15,7 @@ use crate::hostile::{
 /// The streams that the attackers advertise: one whose consumer reads, and one whose consumer never
 /// does.
 const READ: &str = "open";
-const UNREAD: &str = "unread";
+pub(super) const UNREAD: &str = "unread";
 /// The time before the end of the attack at which partial items are aborted.
 pub(super) const BROKEN_OFF: Duration = Duration::from_millis(1200);
 
@@ -27,7 +27,9 @@ async fn producer(aim: &Aim<'_>) -> anyhow::Result<Attacker> {
 }
 
 /// Waits for the next subscription; syncs and gossip never get an answer.
-async fn accept_subscription(conn: &Connection) -> anyhow::Result<(SendStream, RecvStream)> {
+pub(super) async fn accept_subscription(
+    conn: &Connection,
+) -> anyhow::Result<(SendStream, RecvStream)> {
     let mut held = Vec::new();
     loop {
         let (send, mut recv) = conn.accept_bi().await?;

@@ -183,7 +183,7 @@ async fn streams_for_nobody(aim: &Aim<'_>, attacker: &Attacker) -> anyhow::Resul
 const STREAMS: [&str; 2] = ["open-out", "twin"];
 
 /// Subscribes to one of the node's streams from what it retains, so that the producer waits.
-async fn subscribe(
+pub(super) async fn subscribe(
     aim: &Aim<'_>,
     session: &Session,
     slot: u64,

@@ -45,7 +45,7 @@ use super::{
     options::MemberStorage,
     protocol::{HarnessRequest, HistoryEvent, HistoryLine, MemberProcessSpec, RunWorkload, now_us},
 };
-use crate::secs;
+use crate::{Carrier, secs};
 
 /// The number of concurrent clients; half of them write.
 const CLIENTS: u64 = 4;
@@ -158,6 +158,7 @@ async fn start_node(spec: &MemberProcessSpec) -> Result<Network> {
         .bind(private_address(spec.node))
         .advertise(public_address(spec.node))
         .with_discovery(discovery)
+        .with_tcp_lanes(spec.run.carrier == Carrier::Tcp)
         .with_transport(transport);
     if spec.run.storage == MemberStorage::Disk {
         let dir = spec.run.dir.join(format!("node{}", spec.node));

@@ -10,7 +10,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail, ensure};
 
 use super::{
     behaviour::shop::ShopBuild,
@@ -18,9 +18,10 @@ use super::{
     node::{ClientTarget, Exchange, NodeRequest, ReplicaState, now},
     partitions,
     plan::{RolloutPlan, RolloutStep, StepFault},
-    processes::{ServiceBuild, ServiceProcesses, TimeOfDay, probe},
+    processes::{ServiceBuild, ServiceProcesses, TimeOfDay, has_tcp_lane, probe},
 };
 use crate::{
+    Carrier,
     campaign::groups::TypeChange,
     faults::{options::QuorumKind, verdict::FaultRunVerdict},
     scaled, secs,
@@ -59,7 +60,7 @@ pub fn run(plan: &RolloutPlan) -> Result<FaultRunVerdict> {
         times: RolloutTimes::default(),
         unchecked: None,
     };
-    let ended = driver.execute();
+    let ended = driver.execute().and_then(|()| driver.check_carrier());
     Ok(driver.verdict(ended))
 }
 
@@ -113,6 +114,13 @@ impl<'a> RolloutDriver<'a> {
         }
         self.require_guests(CHECKPOINT_TIME)?;
         self.finish()
+    }
+
+    fn check_carrier(&self) -> Result<()> {
+        let is_used =
+            self.plan.carrier == Carrier::Quic || (0..self.plan.guests().end).any(has_tcp_lane);
+        ensure!(is_used, "no node has a lane over TCP");
+        Ok(())
     }
 
     fn guests(&self) -> Range<usize> {

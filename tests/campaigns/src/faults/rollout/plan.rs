@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{behaviour::plan::BehaviourPlan, node::ClientTarget};
 use crate::{
+    Carrier,
     campaign::groups::TypeChange,
     faults::options::{FaultOptions, InjectedBug, MemberStorage, QuorumKind, name},
     scaled, secs,
@@ -126,6 +127,7 @@ pub enum StepFault {
 pub struct RolloutPlan {
     pub quorum: QuorumKind,
     pub storage: MemberStorage,
+    pub carrier: Carrier,
     /// All nodes, in the order of their first starts.
     pub order: Vec<usize>,
     pub steps: Vec<RolloutStep>,
@@ -174,6 +176,7 @@ impl RolloutPlan {
         let mut plan = Self {
             quorum: options.quorum.unwrap_or([QuorumKind::Strict, QuorumKind::Elastic][bit(1)]),
             storage: options.storage.unwrap_or(storage),
+            carrier: options.carrier,
             order,
             steps: Vec::new(),
             fill: (megabytes, target),

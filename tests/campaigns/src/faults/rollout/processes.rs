@@ -22,7 +22,7 @@ use super::{
     plan::RolloutPlan,
 };
 use crate::{
-    Process,
+    Carrier, Process,
     campaign::groups::TypeChange,
     faults::{
         namespaces::{OWN_PROGRAM, child_command},
@@ -96,7 +96,10 @@ impl<'a> ServiceProcesses<'a> {
         command.arg(self.started.to_string());
         command.arg(format!("--network=rollout-{}", process::id()));
         command.arg(format!("--bind={}", address(node)));
-        command.arg(format!("--prometheus-addr={}", address(node)));
+        command.arg(format!("--prometheus-addr={}", http_address(node)));
+        if plan.carrier == Carrier::Tcp && !matches!(build, ServiceBuild::Released(_)) {
+            command.env("MOSAIK_TCP_LANES", "true");
+        }
         command.args((plan.quorum == QuorumKind::Elastic).then_some("--elastic"));
         if let ServiceBuild::Versioned(Some(change)) = build {
             command.arg(format!("--change={change}"));
@@ -216,7 +219,7 @@ impl<'a> ServiceProcesses<'a> {
 
 /// Asks a node's `/readyz`, and returns the reason unless it is ready.
 pub fn probe(node: usize) -> Result<(), String> {
-    match http_get(address(node), "/readyz") {
+    match http_get(http_address(node), "/readyz") {
         Ok((200, _)) => Ok(()),
         Ok((status, body)) => Err(format!("{status} {}", body.trim().replace('\n', "; "))),
         Err(error) => Err(error.to_string()),
@@ -228,6 +231,21 @@ pub fn probe(node: usize) -> Result<(), String> {
 pub fn address(node: usize) -> SocketAddr {
     let [_, high, middle, low] = process::id().to_be_bytes();
     ([127, high + 1, middle, low], 24_700 + node as u16).into()
+}
+
+/// Returns the address of a node's `/readyz`.
+fn http_address(node: usize) -> SocketAddr {
+    (address(node).ip(), address(node).port() + 100).into()
+}
+
+/// Returns true if the kernel lists an established TCP connection that the node has accepted for a lane.
+pub fn has_tcp_lane(node: usize) -> bool {
+    let SocketAddr::V4(address) = address(node) else { return false };
+    let local = format!("{:08X}:{:04X}", u32::from_ne_bytes(address.ip().octets()), address.port());
+
+    let table = fs::read_to_string("/proc/net/tcp").unwrap_or_default();
+    let mut rows = table.lines().map(|row| Vec::from_iter(row.split_whitespace()));
+    rows.any(|row| matches!(row[..], [_, own, _, "01", ..] if own == local))
 }
 
 /// A time since 1970, shown as in the nodes' logs.
