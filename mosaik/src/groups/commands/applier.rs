@@ -637,6 +637,10 @@ impl ReplicatedState for ReplicaApplier {
         self.replica.key_usage().map_or(0, |keys| keys.count as u64 / 16)
     }
 
+    fn size(&self) -> Option<usize> {
+        usize::try_from(self.core.collection()?.bytes()).ok()
+    }
+
     fn shares_snapshots(&self) -> bool {
         self.core.config().is_collection()
     }

@@ -65,5 +65,10 @@ async fn large_map_waits_with_its_snapshot_unless_the_interval_is_set() {
         }
         sleep(Duration::from_secs(1)).await;
         assert_eq!(snapshot(&map).1 > first, is_taken);
+
+        // Without its entries, it has no reason to wait.
+        map.clear().await.unwrap();
+        sleep(Duration::from_secs(1)).await;
+        assert!(snapshot(&map).1 > first);
     }
 }

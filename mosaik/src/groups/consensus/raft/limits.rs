@@ -100,8 +100,8 @@ pub(crate) struct RaftLimits {
     pub(crate) snapshot_every: u64,
     /// After this many bytes of log, a snapshot is made even if `snapshot_every` is not reached.
     pub(crate) snapshot_bytes: usize,
-    /// True if a snapshot also waits until the log has half the size of the previous one. The cost for
-    /// a command then does not grow with the state.
+    /// True if a snapshot also waits until the log has half the size of the state. The cost for a
+    /// command then does not grow with the state.
     pub(crate) spaces_snapshots: bool,
     /// The most entries kept from before a snapshot. A member that needs older ones gets the
     /// snapshot.

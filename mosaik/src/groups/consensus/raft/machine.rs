@@ -27,6 +27,7 @@ use super::{
     runtime::Runtime,
     snapshot::{
         Builder, Draft, LatestSnapshot, QueuedDraft, RaftSnapshot, SnapshotBody, SnapshotCause,
+        SnapshotPurpose,
     },
     stall::ApplyCounter,
     type_config::{Entry, EntryId, SnapshotMeta, StoredMembership, Types, into_item, term_of},
@@ -58,6 +59,9 @@ const MAX_REWIND_TIME: Duration = Duration::from_secs(5);
 
 /// A restored snapshot of this many bytes is encoded again, if it then shares its memory with the state.
 const SHARED_SNAPSHOT_BYTES: usize = 1024 * 1024;
+
+/// About the memory that a log entry takes beside its content.
+const ENTRY_BYTES: usize = 128;
 
 pub(super) struct Machine {
     /// `None` while a blocking thread replaces the state, and after a failed rebuild.
@@ -112,15 +116,20 @@ impl SinceSnapshot {
         self.bytes = self.bytes.saturating_add(content_len(entry));
     }
 
-    /// Returns the reason for a snapshot, if one is due.
-    fn due(&self, limits: &RaftLimits, latest: &LatestSnapshot) -> Option<SnapshotCause> {
+    /// Returns the reason for a snapshot, if one is due. `state_bytes` estimates its size.
+    fn due(
+        &self,
+        limits: &RaftLimits,
+        state_bytes: impl FnOnce() -> usize,
+    ) -> Option<SnapshotCause> {
         if self.is_replaced || self.rewind_time >= MAX_REWIND_TIME {
             return Some(SnapshotCause::Request);
         }
 
         let is_long = self.commands.max(self.entries) >= limits.snapshot_every
             || self.bytes >= limits.snapshot_bytes;
-        let is_due = is_long && !(limits.spaces_snapshots && self.bytes < latest.len() / 2);
+        let memory = self.bytes.saturating_add(self.entries as usize * ENTRY_BYTES);
+        let is_due = is_long && !(limits.spaces_snapshots && memory < state_bytes() / 2);
         is_due.then_some(SnapshotCause::LongLog)
     }
 }
@@ -240,7 +249,9 @@ impl Machine {
             ..self.limits
         };
 
-        if let Some(cause) = self.since.due(&limits, &self.current) {
+        let size = || self.replicated.as_ref().and_then(|state| state.size());
+        let state_bytes = || size().unwrap_or_else(|| self.current.len());
+        if let Some(cause) = self.since.due(&limits, state_bytes) {
             self.begin_snapshot(cause);
         }
     }
@@ -254,9 +265,7 @@ impl Machine {
 
         let Ok(permit) = self.outlets.drafts.try_reserve() else { return };
         if let Some(draft) = self.draft() {
-            if !matches!(cause, SnapshotCause::Restore) {
-                self.since = SinceSnapshot::default();
-            }
+            self.since = SinceSnapshot::default();
             permit.send(Box::new((draft, cause)));
         }
     }
@@ -302,9 +311,25 @@ impl Machine {
         self.publish();
 
         if self.replicated()?.shares_snapshots() && self.current.len() >= SHARED_SNAPSHOT_BYTES {
-            self.begin_snapshot(SnapshotCause::Restore);
+            self.share_snapshot();
         }
         Ok(())
+    }
+
+    /// Frees the bytes that the state was restored from, by encoding the same snapshot from the state.
+    fn share_snapshot(&self) {
+        let Some(draft) = self.draft() else { return };
+        let current = self.current.clone();
+        let share = move || {
+            // After an error the restored bytes stay, and the next snapshot reports it.
+            if let Ok(copy) = draft.encode(SnapshotPurpose::Transfer) {
+                drop(current.replace_bytes(copy.snapshot));
+            }
+        };
+
+        let tasks = self.tasks.clone();
+        self.tasks
+            .spawn("raft-share", async move { _ = tasks.blocking("raft-share", share).await });
     }
 
     /// Runs `replace` on the state, on a blocking thread.

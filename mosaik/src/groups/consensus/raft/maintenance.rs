@@ -225,13 +225,8 @@ impl MaintenanceTask {
     /// Returns the purge that is left to do.
     async fn handle_draft(&self, queued: QueuedDraft) -> Option<PurgePlan> {
         let (draft, cause) = *queued;
-        match cause {
-            SnapshotCause::Restore => {
-                self.share_snapshot(draft).await;
-                return None;
-            }
-            SnapshotCause::LongLog => self.wait_for_turn().await,
-            SnapshotCause::Request | SnapshotCause::Newcomer(_) => {}
+        if matches!(cause, SnapshotCause::LongLog) {
+            self.wait_for_turn().await;
         }
 
         let is_replaced = draft.is_replaced;
@@ -240,7 +235,9 @@ impl MaintenanceTask {
             return self.log.plan_purge(last.index, length, &self.limits, is_replaced, false);
         };
 
-        let plan = self.log.plan_purge(last.index, length, &self.limits, is_replaced, true)?;
+        let can_be_sent = length as u64 <= self.limits.sent_snapshot;
+        let plan =
+            self.log.plan_purge(last.index, length, &self.limits, is_replaced, can_be_sent)?;
         self.purge(plan).await.map(|(rest, _)| rest)
     }
 
@@ -255,18 +252,6 @@ impl MaintenanceTask {
         if !delay.is_zero() {
             sleep(delay).await;
         }
-    }
-
-    /// Frees the bytes that the state was restored from, by encoding the same snapshot from the state.
-    async fn share_snapshot(&self, draft: Draft) {
-        let current = self.current.clone();
-        let share = move || {
-            // After an error the restored bytes stay, and the next snapshot reports it.
-            if let Ok(copy) = draft.encode(SnapshotPurpose::Transfer) {
-                drop(current.replace_bytes(copy.snapshot));
-            }
-        };
-        self.tasks.blocking("raft-share", share).await;
     }
 
     /// Encodes and stores a snapshot, and passes it to openraft. Returns its last entry and its size.

@@ -68,6 +68,11 @@ pub(crate) trait ReplicatedState: std::any::Any + Send + Sync {
         0
     }
 
+    /// Returns the bytes of the state, if it knows them without being encoded.
+    fn size(&self) -> Option<usize> {
+        None
+    }
+
     /// Returns true if a snapshot that is made here shares most of its memory with the state.
     fn shares_snapshots(&self) -> bool {
         false

@@ -78,8 +78,6 @@ pub(super) enum SnapshotCause {
     Request,
     /// A newcomer is to get the state in place of the log. The sender is dropped when it will.
     Newcomer(oneshot::Sender<Infallible>),
-    /// The latest snapshot was received or loaded, and so shares no memory with the state.
-    Restore,
 }
 
 /// A draft in the queue of the maintenance task.
