@@ -130,7 +130,7 @@ pub(super) enum HelloMessage {
     NewerRun(Bytes),
 }
 
-/// A message that sets up a side lane, sent on the hello's stream after admission.
+/// A message about a side lane, sent on the hello's stream after admission.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum LaneSignal {
     /// Asks the acceptor of the control connection for a bulk lane token.
@@ -141,6 +141,10 @@ pub(super) enum LaneSignal {
     AskLog,
     /// Gives the dialler the token with which to dial the log lane.
     LogToken(ConnectionTag),
+    /// Reports the bytes that were written to the TCP lane with this token. Needs [`Capability::TcpLanes`].
+    TcpSent { token: ConnectionTag, bytes: u64 },
+    /// Closes the TCP lane with this token, on which reported bytes have not arrived.
+    TcpSilent { token: ConnectionTag },
 }
 
 impl LaneSignal {
@@ -157,16 +161,6 @@ impl LaneSignal {
         match side {
             SideLaneKind::Bulk => Self::BulkToken(token),
             SideLaneKind::Log => Self::LogToken(token),
-        }
-    }
-
-    /// Returns the lane, and the token if this signal grants one.
-    pub(super) fn request(self) -> (SideLaneKind, Option<ConnectionTag>) {
-        match self {
-            Self::AskBulk => (SideLaneKind::Bulk, None),
-            Self::BulkToken(token) => (SideLaneKind::Bulk, Some(token)),
-            Self::AskLog => (SideLaneKind::Log, None),
-            Self::LogToken(token) => (SideLaneKind::Log, Some(token)),
         }
     }
 }

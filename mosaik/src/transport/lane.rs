@@ -20,6 +20,13 @@ impl LaneConnection {
         matches!(self, Self::Tcp(_))
     }
 
+    pub(super) fn into_tcp(self) -> Option<TcpConnection> {
+        match self {
+            Self::Quic(_) => None,
+            Self::Tcp(lane) => Some(lane),
+        }
+    }
+
     pub(super) async fn open_bi(&self) -> Result<(SendStream, RecvStream), OpenError> {
         match self {
             Self::Quic(lane) => lane.open_bi().await,

@@ -37,6 +37,7 @@ mod connection;
 mod dial;
 mod endpoint;
 mod error;
+mod fallback;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod handshakes;

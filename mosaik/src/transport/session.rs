@@ -11,6 +11,7 @@ use super::{
     close::CloseReason,
     connection::{Connection, FlowLimits, SideLaneKind},
     error::MessageError,
+    fallback,
     hello::{
         self, CAPABILITIES, CompletedHello, ConnectionRegistry, ConnectionTag, ConnectionVerdict,
         HelloClaim, HelloContext, HelloRole, LaneSignal,
@@ -308,24 +309,30 @@ async fn receive_signals(transport: &Transport, link: &Link, mut reader: Message
         transport.0.counts.refused(CloseReason::ProtocolViolation);
         link.close(CloseReason::ProtocolViolation);
     };
-    let requested_by_dialler = link.0.dialled.is_none();
+    let is_dialler = link.0.dialled.is_some();
 
     loop {
-        match reader.next::<LaneSignal>().await.map(|signal| signal.map(LaneSignal::request)) {
-            Ok(Some((side, None))) if requested_by_dialler => {
-                if link.on_lane_request(side).await.is_err() {
-                    return;
-                }
-            }
-            Ok(Some((side, Some(token)))) if !requested_by_dialler => {
-                link.lane_granted(side, token)
-            }
-            Ok(Some(_)) => return violated(),
+        let signal = match reader.next::<LaneSignal>().await {
+            Ok(Some(signal)) => signal,
             // Ignore signals that only a newer version knows.
-            Err(MessageError::Unknown) => {}
+            Err(MessageError::Unknown) => continue,
             Ok(None) => return link.close(CloseReason::UnexpectedClose),
             Err(error) if error.is_violation() => return violated(),
             Err(_) => return,
+        };
+
+        match signal {
+            LaneSignal::AskBulk if !is_dialler => link.on_lane_request(SideLaneKind::Bulk).await,
+            LaneSignal::AskLog if !is_dialler => link.on_lane_request(SideLaneKind::Log).await,
+            LaneSignal::BulkToken(token) if is_dialler => {
+                link.lane_granted(SideLaneKind::Bulk, token)
+            }
+            LaneSignal::LogToken(token) if is_dialler => {
+                link.lane_granted(SideLaneKind::Log, token)
+            }
+            LaneSignal::TcpSent { token, bytes } => fallback::on_sent(link, token, bytes),
+            LaneSignal::TcpSilent { token } => fallback::on_silent(link, token),
+            _ => return violated(),
         }
     }
 }

@@ -3,14 +3,14 @@
 //! It is dialled by the side that dialled the control connection, with a token that the other
 //! side gave out on the control connection: used once, bound to lane, peer and connection.
 
-use std::{
-    sync::atomic::{AtomicBool, Ordering::Relaxed},
-    time::Duration,
-};
+use std::time::Duration;
 
 use ::iroh::EndpointAddr;
 use bytes::Bytes;
-use futures::stream::{FuturesUnordered, StreamExt};
+use futures::{
+    future::OptionFuture,
+    stream::{FuturesUnordered, StreamExt},
+};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
@@ -21,19 +21,17 @@ use super::{
     close::CloseReason,
     connection::{FlowLimits, LaneKind, SIDE_WINDOW, SideLaneKind, with_margin},
     error::OpenError,
+    fallback::{self, TcpHistory},
     hello::{ConnectionTag, LaneSignal},
     lane::LaneConnection,
     link::Link,
     session::serve_stream,
     slots::{CONTROL_SLOT, SideLaneStream, Slots},
-    tcp::TcpConnection,
 };
 use crate::util::sync::Mutex;
 
 /// Timeout for opening the lane. After it the operation that needed the lane is retried.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for dialling the lane over TCP, which takes three round trips. After it QUIC is dialled.
-const TCP_TIMEOUT: Duration = Duration::from_millis(800);
 /// Timeout for a stream's slot header. After it the stream is refused with `Timeout` and counted.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval between repeated requests for the lane.
@@ -54,8 +52,7 @@ pub(super) struct SideLane {
     offered: watch::Sender<Option<ConnectionTag>>,
     /// When this side last asked for the lane.
     requested_at: Mutex<Option<Instant>>,
-    /// True once a dial over TCP has failed. The lane then uses QUIC as long as the link lasts.
-    has_tcp_failed: AtomicBool,
+    pub(super) tcp_history: Mutex<TcpHistory>,
     pub(super) slots: Slots,
 }
 
@@ -66,12 +63,12 @@ impl SideLane {
             lane: watch::Sender::default(),
             offered: watch::Sender::default(),
             requested_at: Mutex::default(),
-            has_tcp_failed: AtomicBool::new(false),
+            tcp_history: Mutex::default(),
             slots: Slots::new(),
         }
     }
 
-    fn connection(&self) -> Option<LaneConnection> {
+    pub(super) fn connection(&self) -> Option<LaneConnection> {
         self.lane.borrow().clone().filter(|connection| !connection.is_closed())
     }
 
@@ -165,9 +162,6 @@ impl SideLane {
                 }
             }
         }
-
-        self.lane
-            .send_if_modified(|lane| lane.take_if(|connection| connection.is_closed()).is_some());
     }
 }
 
@@ -249,10 +243,10 @@ impl Link {
 
     /// Handles the peer's request for the lane. If the lane is open, does nothing: the peer will
     /// soon see it open or close.
-    pub(super) async fn on_lane_request(&self, side: SideLaneKind) -> Result<(), OpenError> {
-        match self.0.side(side).connection() {
-            Some(_) => Ok(()),
-            None => self.signal(self.lane_signal(side)).await,
+    pub(super) async fn on_lane_request(&self, side: SideLaneKind) {
+        if self.0.side(side).connection().is_none() {
+            // It fails only once the session has ended.
+            let _ = self.signal(self.lane_signal(side)).await;
         }
     }
 
@@ -261,7 +255,7 @@ impl Link {
         self.0.side(side).offered.send_replace(Some(token));
     }
 
-    async fn signal(&self, signal: LaneSignal) -> Result<(), OpenError> {
+    pub(super) async fn signal(&self, signal: LaneSignal) -> Result<(), OpenError> {
         let closed = |_| OpenError::Lost(CloseReason::UnexpectedClose);
         self.0.signals.send(signal).await.map_err(closed)
     }
@@ -271,48 +265,24 @@ impl Link {
     pub(super) async fn dial_granted(&self, side: SideLaneKind, transport: &Transport) {
         let Some(addr) = self.0.dialled.clone() else { return std::future::pending().await };
         let mut offered = self.0.side(side).offered.subscribe();
+        // If both sides have wanted the lane, its token comes twice.
+        let mut spent = None;
+
         // The sender lives in this link.
         while offered.changed().await.is_ok() {
-            let token = *offered.borrow_and_update();
+            let token = offered.borrow_and_update().filter(|token| Some(*token) != spent);
             let (Some(token), None) = (token, self.0.side(side).connection()) else { continue };
 
             // Boxed: most links never need all of their lanes.
             let dial = Box::pin(async {
-                match self.dial_tcp(side, transport, token).await {
+                match fallback::dial_tcp(transport, self, side, token).await {
                     Some(connection) => Some(LaneConnection::Tcp(connection)),
                     None => dial_quic(transport, addr.clone(), side, token).await,
                 }
             });
             if let Ok(Some(connection)) = timeout(OPEN_TIMEOUT, dial).await {
+                spent = Some(token);
                 Box::pin(self.serve_lane(side, transport, connection)).await;
-            }
-        }
-    }
-
-    /// Dials the lane over TCP, if both nodes have the setting and the peer is reached directly.
-    async fn dial_tcp(
-        &self,
-        side: SideLaneKind,
-        transport: &Transport,
-        token: ConnectionTag,
-    ) -> Option<TcpConnection> {
-        let has_failed = &self.0.side(side).has_tcp_failed;
-        if !self.supports(Capability::TcpLanes) || has_failed.load(Relaxed) {
-            return None;
-        }
-        let address = self.0.connection.direct_address()?;
-
-        let dial = transport.0.tcp.as_ref()?.connect(address, self.peer(), side, token);
-        match timeout(TCP_TIMEOUT, dial).await.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-            Ok(connection) => {
-                transport.0.counts.opened();
-                Some(connection)
-            }
-            Err(error) => {
-                has_failed.store(true, Relaxed);
-                let peer = self.peer().fmt_short();
-                tracing::warn!(%peer, %address, %error, "a peer is not reached over TCP, so a lane uses QUIC; open that port for TCP too");
-                None
             }
         }
     }
@@ -324,7 +294,15 @@ impl Link {
         transport: &Transport,
         lane: LaneConnection,
     ) {
-        self.0.side(side).serve(transport, self, lane).await;
+        let this = self.0.side(side);
+        let tcp = lane.clone().into_tcp();
+        let watch = OptionFuture::from(tcp.as_ref().map(|tcp| fallback::watch(self, side, tcp)));
+        tokio::select! {
+            () = this.serve(transport, self, lane) => {}
+            Some(()) = watch => {}
+        }
+
+        this.lane.send_if_modified(|lane| lane.take_if(|lane| lane.is_closed()).is_some());
     }
 
     /// Ends a lane as a fault would.

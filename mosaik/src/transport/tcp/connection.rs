@@ -19,6 +19,7 @@ use web_transport_trait::Session;
 
 use super::{
     TcpRecvStream, TcpSendStream,
+    progress::TcpProgress,
     records::{MAX_RECORD_BYTES, RecordBudget, RecordTransport, TlsSocket},
 };
 use crate::{
@@ -26,13 +27,16 @@ use crate::{
     transport::{
         close::CloseReason,
         connection::{FlowLimits, SIDE_WINDOW},
+        hello::ConnectionTag,
         meter::TransportCounters,
         stream::{RecvHalf, RecvStream, SendHalf, SendStream},
     },
 };
 
-/// The streams and the unread bytes that qmux allows.
-const MAX_STREAMS: u64 = 1 << 21;
+/// The open streams that qmux allows: enough for the most calls in both directions. It keeps an entry for
+/// each id that a peer skips.
+const MAX_STREAMS: u64 = 1 << 17;
+/// The unread bytes that qmux allows.
 const MAX_DATA: u64 = 1 << 60;
 /// A peer may exceed its limits by this factor, and by these streams and bytes. It cannot wait for the
 /// limits as it would in QUIC, and the streams of cancelled requests arrive without a slot.
@@ -57,6 +61,9 @@ pub(in crate::transport) struct TcpConnection(Arc<TcpConnectionState>);
 
 struct TcpConnectionState {
     session: qmux::Session,
+    /// The token of the dial, which names the connection in signals.
+    token: ConnectionTag,
+    progress: Arc<TcpProgress>,
     budget: Arc<RecordBudget>,
     /// The open streams that the peer has opened, and their limit.
     accepted: AtomicU32,
@@ -65,29 +72,47 @@ struct TcpConnectionState {
 }
 
 impl TcpConnection {
-    pub(super) async fn dial(socket: TlsSocket, context: TcpContext) -> io::Result<Self> {
-        Self::begin(socket, context, qmux::Session::connect).await
+    pub(super) async fn dial(
+        socket: TlsSocket,
+        token: ConnectionTag,
+        context: TcpContext,
+    ) -> io::Result<Self> {
+        Self::begin(socket, token, context, qmux::Session::connect).await
     }
 
-    pub(super) async fn accept(socket: TlsSocket, context: TcpContext) -> io::Result<Self> {
-        Self::begin(socket, context, qmux::Session::accept).await
+    pub(super) async fn accept(
+        socket: TlsSocket,
+        token: ConnectionTag,
+        context: TcpContext,
+    ) -> io::Result<Self> {
+        Self::begin(socket, token, context, qmux::Session::accept).await
     }
 
     async fn begin<F: Future<Output = Result<qmux::Session, Error>>>(
         socket: TlsSocket,
+        token: ConnectionTag,
         context: TcpContext,
         handshake: impl FnOnce(RecordTransport, qmux::Config) -> F,
     ) -> io::Result<Self> {
         let budget = Arc::new(RecordBudget::default());
         budget.limit.store(SPARE_BYTES, Relaxed);
         let idle_timeout = context.idle_timeout.min(MAX_IDLE_TIMEOUT);
+        let (progress, counts) = (Arc::<TcpProgress>::default(), context.counts.clone());
         let records =
-            RecordTransport::new(socket, budget.clone(), idle_timeout, context.counts.clone());
+            RecordTransport::new(socket, budget.clone(), progress.clone(), idle_timeout, counts);
 
         let session = handshake(records, config(idle_timeout)).await.map_err(io::Error::other)?;
         let accepted = AtomicU32::new(0);
         let max_accepted = AtomicU32::new(SPARE_STREAMS);
-        Ok(Self(Arc::new(TcpConnectionState { session, budget, accepted, max_accepted, context })))
+        Ok(Self(Arc::new(TcpConnectionState {
+            session,
+            token,
+            progress,
+            budget,
+            accepted,
+            max_accepted,
+            context,
+        })))
     }
 
     pub(in crate::transport) async fn open_bi(
@@ -123,7 +148,9 @@ impl TcpConnection {
     ) -> Result<T, CloseReason> {
         tokio::select! {
             biased;
-            accepted = expected => accepted.map_err(reason_of),
+            accepted = expected => accepted.map_err(|error| {
+                if is_violation(&error) { self.close_for_violation() } else { reason_of(error) }
+            }),
             Ok(_) = other => Err(self.close_for_violation()),
         }
     }
@@ -131,7 +158,7 @@ impl TcpConnection {
     fn count_accepted(&self) -> Result<AcceptedStream, CloseReason> {
         let open = self.0.accepted.fetch_add(1, Relaxed);
         let stream = AcceptedStream(self.clone());
-        if open >= self.0.max_accepted.load(Relaxed) {
+        if open.max(self.0.budget.count_stream()) >= self.0.max_accepted.load(Relaxed) {
             return Err(self.close_for_violation());
         }
         Ok(stream)
@@ -169,6 +196,14 @@ impl TcpConnection {
         unconstrained(self.0.session.closed()).now_or_never().map(reason_of)
     }
 
+    pub(in crate::transport) fn token(&self) -> ConnectionTag {
+        self.0.token
+    }
+
+    pub(in crate::transport) fn progress(&self) -> &TcpProgress {
+        &self.0.progress
+    }
+
     pub(super) fn tasks(&self) -> &Tasks {
         &self.0.context.tasks
     }
@@ -204,6 +239,15 @@ fn config(idle_timeout: Duration) -> qmux::Config {
 
 pub(super) fn reason_of_code(code: u64) -> CloseReason {
     u32::try_from(code).map_or(CloseReason::UnexpectedClose, CloseReason::from_code)
+}
+
+/// Returns true if the peer's bytes have ended the connection.
+fn is_violation(error: &Error) -> bool {
+    use Error::{Closed, ConnectionClosed, ConnectionReset, IdleTimeout, Io};
+    !matches!(
+        error,
+        ConnectionClosed { .. } | ConnectionReset { .. } | IdleTimeout | Closed | Io(_)
+    )
 }
 
 pub(super) fn reason_of(error: Error) -> CloseReason {

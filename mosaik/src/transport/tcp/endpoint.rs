@@ -14,6 +14,7 @@ use socket2::{Domain, Socket, Type};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, BufReader},
     net::{TcpListener, TcpStream},
+    time::timeout,
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector, rustls::pki_types::ServerName};
 
@@ -71,6 +72,11 @@ impl TcpEndpoint {
         Ok(Self { listeners: Mutex::new(listeners), identity, acceptor, context })
     }
 
+    #[cfg(test)]
+    pub(in crate::transport) fn address(&self) -> SocketAddr {
+        self.listeners.lock()[0].local_addr().unwrap()
+    }
+
     /// Frees the ports.
     pub(in crate::transport) fn close(&self) {
         self.listeners.lock().clear();
@@ -107,21 +113,28 @@ impl TcpEndpoint {
         Ok(TcpHandshake { peer, side, token, socket: socket.into(), context })
     }
 
-    /// Dials a lane and shows the token. The caller applies the timeout.
+    /// Dials a lane and shows the token. Each has the time `limit`, so a slow dial leaves the token unspent.
     pub(in crate::transport) async fn connect(
         &self,
         address: SocketAddr,
         peer: PeerId,
         side: SideLaneKind,
         token: ConnectionTag,
+        limit: Duration,
     ) -> io::Result<TcpConnection> {
         let config = self.identity.client(peer, side).map_err(io::Error::other)?;
-        let socket = buffered(TcpStream::connect(address).await?)?;
+        let handshake = async {
+            let socket = buffered(TcpStream::connect(address).await?)?;
+            let name = ServerName::from(address.ip());
+            TlsConnector::from(Arc::new(config)).connect(name, socket).await
+        };
+        let mut socket = timeout(limit, handshake).await??;
 
-        let name = ServerName::from(address.ip());
-        let mut socket = TlsConnector::from(Arc::new(config)).connect(name, socket).await?;
-        socket.write_all(&token).await?;
-        TcpConnection::dial(socket.into(), self.context.clone()).await
+        let admission = async {
+            socket.write_all(&token).await?;
+            TcpConnection::dial(socket.into(), token, self.context.clone()).await
+        };
+        timeout(limit, admission).await?
     }
 }
 
@@ -137,7 +150,7 @@ pub(in crate::transport) struct TcpHandshake {
 impl TcpHandshake {
     /// Begins QMux, which confirms the token to the dialler. The caller applies the timeout.
     pub(in crate::transport) async fn confirm(self) -> io::Result<TcpConnection> {
-        TcpConnection::accept(self.socket, self.context).await
+        TcpConnection::accept(self.socket, self.token, self.context).await
     }
 }
 

@@ -5,6 +5,7 @@
 
 mod connection;
 mod endpoint;
+mod progress;
 mod records;
 mod stream;
 mod tls;

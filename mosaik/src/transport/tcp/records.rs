@@ -10,7 +10,7 @@ use std::{
     pin::{Pin, pin},
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed},
     },
     task::{Context, Poll, ready},
     time::Duration,
@@ -24,6 +24,7 @@ use tokio::{
 };
 use tokio_rustls::TlsStream;
 
+use super::progress::TcpProgress;
 use crate::{system::tasks::timeout, transport::meter::TransportCounters, util::sync::Mutex};
 
 pub(super) type TlsSocket = TlsStream<BufReader<TcpStream>>;
@@ -39,11 +40,34 @@ const WRITE_BYTES: usize = 128 * 1024;
 /// The most slices of one write.
 const WRITE_SLICES: usize = 32;
 
-/// Limits the memory of the records that have arrived, and whose data are still held.
+/// Tracks the memory that a peer makes qmux take.
 #[derive(Debug, Default)]
 pub(super) struct RecordBudget {
+    /// The cost of the records that have arrived, and whose data are still held.
     held: AtomicU64,
     pub(super) limit: AtomicU64,
+    /// True while the socket takes nothing.
+    is_blocked: AtomicBool,
+    /// The streams that have arrived since then. Qmux frees a refused one only when it writes the refusal.
+    arrived_while_blocked: AtomicU32,
+    /// True once the writer has ended. Qmux would go on reading for as long as records arrive.
+    is_closed: AtomicBool,
+}
+
+impl RecordBudget {
+    /// Counts a new stream of the peer. Returns the number of those before it for which nothing could be written.
+    pub(super) fn count_stream(&self) -> u32 {
+        match self.is_blocked.load(Relaxed) {
+            true => self.arrived_while_blocked.fetch_add(1, Relaxed),
+            false => 0,
+        }
+    }
+
+    fn set_blocked(&self, is_blocked: bool) {
+        if !self.is_blocked.swap(is_blocked, Relaxed) && is_blocked {
+            self.arrived_while_blocked.store(0, Relaxed);
+        }
+    }
 }
 
 /// A record that counts against the budget until all slices of it are dropped.
@@ -75,6 +99,7 @@ impl RecordTransport {
     pub(super) fn new(
         mut socket: TlsSocket,
         budget: Arc<RecordBudget>,
+        progress: Arc<TcpProgress>,
         write_timeout: Duration,
         counts: Arc<TransportCounters>,
     ) -> Self {
@@ -89,11 +114,20 @@ impl RecordTransport {
         let reader = RecordReader {
             socket: socket.clone(),
             decoder: RecordDecoder::default(),
-            budget,
+            budget: budget.clone(),
+            progress: progress.clone(),
             counts: counts.clone(),
         };
-        let writer =
-            RecordWriter { socket, queue: VecDeque::new(), queued_bytes: 0, write_timeout, counts };
+        let queue = VecDeque::new();
+        let writer = RecordWriter {
+            socket,
+            queue,
+            queued_bytes: 0,
+            write_timeout,
+            budget,
+            progress,
+            counts,
+        };
         Self { reader, writer }
     }
 }
@@ -188,6 +222,7 @@ pub(super) struct RecordReader {
     socket: Arc<Mutex<TlsSocket>>,
     decoder: RecordDecoder,
     budget: Arc<RecordBudget>,
+    progress: Arc<TcpProgress>,
     counts: Arc<TransportCounters>,
 }
 
@@ -205,6 +240,7 @@ impl RecordReader {
             let taken = available - input.len();
             Pin::new(&mut *socket).consume(taken);
             self.counts.tcp_received(taken);
+            self.progress.on_received(taken);
             if let Some(record) = record {
                 return Poll::Ready(Ok(record));
             }
@@ -214,7 +250,15 @@ impl RecordReader {
 
 impl transport::Reader for RecordReader {
     async fn recv(&mut self) -> Result<Bytes, Error> {
-        let bytes = poll_fn(|cx| self.poll_record(cx)).await?;
+        if self.budget.is_closed.load(Relaxed) {
+            return Err(Error::Closed);
+        }
+        let progress = self.progress.clone();
+        let bytes = tokio::select! {
+            biased;
+            record = poll_fn(|cx| self.poll_record(cx)) => record?,
+            never = progress.detect_silence() => match never {},
+        };
 
         let cost = cost(&bytes);
         let held = self.budget.held.fetch_add(cost, Relaxed);
@@ -231,7 +275,15 @@ pub(super) struct RecordWriter {
     queue: VecDeque<Bytes>,
     queued_bytes: usize,
     write_timeout: Duration,
+    budget: Arc<RecordBudget>,
+    progress: Arc<TcpProgress>,
     counts: Arc<TransportCounters>,
+}
+
+impl Drop for RecordWriter {
+    fn drop(&mut self) {
+        self.budget.is_closed.store(true, Relaxed);
+    }
 }
 
 impl RecordWriter {
@@ -250,6 +302,7 @@ impl RecordWriter {
         }
         self.queued_bytes -= written;
         self.counts.tcp_sent(written);
+        self.progress.on_sent(written);
 
         while let Some(first) = self.queue.front_mut() {
             if written < first.len() {
@@ -264,18 +317,24 @@ impl RecordWriter {
 
     async fn write_queue(&mut self) -> Result<(), Error> {
         while !self.queue.is_empty() {
-            in_time(self.write_timeout, |cx| self.poll_write(cx)).await?;
+            self.in_time(Self::poll_write).await?;
         }
         Ok(())
     }
-}
 
-/// Qmux queues its own frames without a limit, so a peer that stops reading must lose the connection.
-async fn in_time(
-    limit: Duration,
-    poll: impl FnMut(&mut Context<'_>) -> Poll<io::Result<()>>,
-) -> Result<(), Error> {
-    Ok(timeout(limit, pin!(poll_fn(poll))).await.map_err(|_| Error::IdleTimeout)??)
+    /// Qmux queues its own frames without a limit, so a peer that stops reading must lose the connection.
+    async fn in_time(
+        &mut self,
+        write: fn(&mut Self, &mut Context<'_>) -> Poll<io::Result<()>>,
+    ) -> Result<(), Error> {
+        let limit = self.write_timeout;
+        let written = poll_fn(|cx| {
+            let polled = write(self, cx);
+            self.budget.set_blocked(polled.is_pending());
+            polled
+        });
+        Ok(timeout(limit, pin!(written)).await.map_err(|_| Error::IdleTimeout)??)
+    }
 }
 
 impl transport::Writer for RecordWriter {
@@ -296,12 +355,12 @@ impl transport::Writer for RecordWriter {
 
     async fn flush(&mut self) -> Result<(), Error> {
         self.write_queue().await?;
-        in_time(self.write_timeout, |cx| Pin::new(&mut *self.socket.lock()).poll_flush(cx)).await
+        self.in_time(|writer, cx| Pin::new(&mut *writer.socket.lock()).poll_flush(cx)).await
     }
 
     async fn close(&mut self) -> Result<(), Error> {
         self.write_queue().await?;
-        in_time(self.write_timeout, |cx| Pin::new(&mut *self.socket.lock()).poll_shutdown(cx)).await
+        self.in_time(|writer, cx| Pin::new(&mut *writer.socket.lock()).poll_shutdown(cx)).await
     }
 }
 

@@ -20,6 +20,18 @@ fn endpoint(transport: &Transport) -> &TcpEndpoint {
     transport.0.tcp.as_ref().unwrap()
 }
 
+/// Lets a node accept lanes on another port, and returns its address.
+fn listen_elsewhere(transport: &Transport, secret_key: &SecretKey) -> SocketAddr {
+    let any_port = [SocketAddr::from(([127, 0, 0, 1], 0))];
+    let (counts, tasks) = (transport.0.counts.clone(), transport.0.tasks.clone());
+    let idle_timeout = transport.0.config.idle_timeout;
+    let endpoint = TcpEndpoint::bind(&any_port, secret_key, idle_timeout, counts, tasks).unwrap();
+
+    let address = endpoint.address();
+    tokio::spawn(accept::accept_tcp_lanes(transport.clone(), Arc::new(endpoint)));
+    address
+}
+
 #[tokio::test]
 async fn lanes_use_quic_unless_both_nodes_have_the_setting() {
     for carriers in [[Tcp, Quic], [Quic, Tcp]] {
@@ -47,6 +59,76 @@ async fn closed_or_silent_port_falls_back_to_quic() {
     }
 }
 
+/// Passes one connection from `listener` to `target`, until `block` ends. Returns the sockets, which stay open.
+async fn forward_until(
+    listener: &TcpListener,
+    target: SocketAddr,
+    block: impl Future<Output = ()>,
+) -> [TcpStream; 2] {
+    let mut block = std::pin::pin!(block);
+    let (mut near, _) = tokio::select! {
+        accepted = listener.accept() => accepted.unwrap(),
+        () = &mut block => panic!("the lane was not dialled over TCP"),
+    };
+
+    let mut far = TcpStream::connect(target).await.unwrap();
+    tokio::select! {
+        _ = tokio::io::copy_bidirectional(&mut near, &mut far) => panic!("the lane has closed"),
+        () = block => [near, far],
+    }
+}
+
+#[tokio::test]
+async fn open_lane_that_falls_silent_moves_to_quic() {
+    for dialler_sends in [true, false] {
+        // The idle timeout would close the lane too, so it is longer than the test.
+        let [a, b] = [1, 2].map(|seed| {
+            let mut parts = parts(seed, 1, "test");
+            parts.config.idle_timeout = 100 * PATIENCE;
+            node_over(Tcp, parts)
+        });
+        let (a, b) = tokio::join!(a, b);
+        let to = b.addr().borrow().clone();
+        let there = a.connect(to).await.unwrap();
+        let back = link_of(&b, a.id()).await;
+        let (from, to) = if dialler_sends { (&there, &back) } else { (&back, &there) };
+
+        // A firewall takes the port of b, which listens behind it.
+        endpoint(&b).close();
+        let firewall = TcpListener::bind(address(&b)).await.unwrap();
+        let behind = listen_elsewhere(&b, &parts(2, 1, "test").secret_key);
+        let _sockets = forward_until(&firewall, behind, bulk(from, to, 3)).await;
+        assert!(there.uses_tcp() && back.uses_tcp());
+
+        let _lost = from.open_bulk(to.reserve_bulk().id()).await.unwrap();
+        let closed = async {
+            while there.uses_tcp() || back.uses_tcp() {
+                sleep(Duration::from_millis(1)).await;
+            }
+        };
+        timeout(PATIENCE, closed).await.expect("both sides close the lane");
+
+        bulk(from, to, 300).await;
+        assert!(there.has_lane(SideLaneKind::Bulk) && !there.uses_tcp());
+        tokio::join!(a.close(), b.close());
+    }
+}
+
+#[tokio::test]
+async fn lane_that_both_sides_have_wanted_comes_back_over_tcp() {
+    let (a, b, there, back) = pair_over([Tcp; 2]).await;
+    for _ in 0..2 {
+        tokio::join!(bulk(&there, &back, 1), bulk(&back, &there, 1));
+        assert!(there.uses_tcp());
+
+        back.break_lane(SideLaneKind::Bulk);
+        while there.has_lane(SideLaneKind::Bulk) {
+            sleep(Duration::from_millis(1)).await;
+        }
+    }
+    tokio::join!(a.close(), b.close());
+}
+
 #[tokio::test]
 async fn lane_needs_the_keys_of_both_nodes_and_the_token() {
     let (a, b, _there, back) = pair_over([Tcp; 2]).await;
@@ -54,7 +136,7 @@ async fn lane_needs_the_keys_of_both_nodes_and_the_token() {
     let side = SideLaneKind::Bulk;
     let token = || back.0.tokens.issue(side, &back.0);
     let is_admitted = async |from: &Transport, to: &Transport, token| {
-        let dial = endpoint(from).connect(address(&b), to.id(), side, token);
+        let dial = endpoint(from).connect(address(&b), to.id(), side, token, 2 * PATIENCE);
         timeout(PATIENCE, dial).await.expect("b responds").is_ok()
     };
 

@@ -30,7 +30,7 @@ const LANES: [(&[u8], u64); 2] = [(wire::BULK, UNIDIRECTIONAL), (wire::LOG, BIDI
 /// A slot that the node has not reserved. The id 0 would mean the control lane.
 const NO_SLOT: u64 = u64::MAX;
 /// The streams that a node's QMux allows at first.
-const STREAM_LIMIT: u64 = 1 << 21;
+const STREAM_LIMIT: u64 = 1 << 17;
 /// The streams that one record of a flood opens.
 const STREAMS_PER_RECORD: u64 = 100;
 
