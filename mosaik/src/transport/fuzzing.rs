@@ -25,7 +25,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     .sample(encoded(&hello::LaneSignal::requesting(SideLaneKind::Log)))
     .sample(encoded(&hello::LaneSignal::token(SideLaneKind::Log, [7; 16])))
     .sample(encoded(&hello::LaneSignal::TcpSent { token: [7; 16], bytes: 300 }))
-    .sample(encoded(&hello::LaneSignal::TcpSilent { token: [7; 16] }));
+    .sample(encoded(&hello::LaneSignal::TcpLost { token: [7; 16] }));
 
     let whole: Vec<u8> = hello.samples.iter().flat_map(|body| framed(body)).collect();
     let messages = Decoder::new("transport/message", |bytes| messages(bytes).is_some())

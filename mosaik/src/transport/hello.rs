@@ -143,8 +143,8 @@ pub(super) enum LaneSignal {
     LogToken(ConnectionTag),
     /// Reports the bytes that were written to the TCP lane with this token. Needs [`Capability::TcpLanes`].
     TcpSent { token: ConnectionTag, bytes: u64 },
-    /// Closes the TCP lane with this token, on which reported bytes have not arrived.
-    TcpSilent { token: ConnectionTag },
+    /// Closes the TCP lane with this token, which has failed for the sender.
+    TcpLost { token: ConnectionTag },
 }
 
 impl LaneSignal {

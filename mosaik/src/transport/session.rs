@@ -331,7 +331,7 @@ async fn receive_signals(transport: &Transport, link: &Link, mut reader: Message
                 link.lane_granted(SideLaneKind::Log, token)
             }
             LaneSignal::TcpSent { token, bytes } => fallback::on_sent(link, token, bytes),
-            LaneSignal::TcpSilent { token } => fallback::on_silent(link, token),
+            LaneSignal::TcpLost { token } => fallback::on_lost_by_peer(link, token),
             _ => return violated(),
         }
     }

@@ -21,7 +21,7 @@ use super::{
     close::CloseReason,
     connection::{FlowLimits, LaneKind, SIDE_WINDOW, SideLaneKind, with_margin},
     error::OpenError,
-    fallback::{self, TcpHistory},
+    fallback::{self, TcpDial, TcpHistory},
     hello::{ConnectionTag, LaneSignal},
     lane::LaneConnection,
     link::Link,
@@ -276,8 +276,9 @@ impl Link {
             // Boxed: most links never need all of their lanes.
             let dial = Box::pin(async {
                 match fallback::dial_tcp(transport, self, side, token).await {
-                    Some(connection) => Some(LaneConnection::Tcp(connection)),
-                    None => dial_quic(transport, addr.clone(), side, token).await,
+                    TcpDial::Open(connection) => Some(LaneConnection::Tcp(connection)),
+                    TcpDial::Skipped => dial_quic(transport, addr.clone(), side, token).await,
+                    TcpDial::Failed => None,
                 }
             });
             if let Ok(Some(connection)) = timeout(OPEN_TIMEOUT, dial).await {
@@ -296,12 +297,19 @@ impl Link {
     ) {
         let this = self.0.side(side);
         let tcp = lane.clone().into_tcp();
-        let watch = OptionFuture::from(tcp.as_ref().map(|tcp| fallback::watch(self, side, tcp)));
+        let watch = OptionFuture::from(tcp.as_ref().map(|tcp| fallback::watch(self, tcp)));
         tokio::select! {
             () = this.serve(transport, self, lane) => {}
             Some(()) = watch => {}
         }
 
+        if let Some(tcp) = tcp
+            && matches!(tcp.close_reason(), Some(CloseReason::Timeout | CloseReason::TimedOut))
+        {
+            fallback::on_lost(self, side, tcp.token()).await;
+            // The peer has ignored earlier requests, so the waiters ask again at once.
+            this.requested_at.lock().take();
+        }
         this.lane.send_if_modified(|lane| lane.take_if(|lane| lane.is_closed()).is_some());
     }
 

@@ -155,7 +155,7 @@ impl CollectionConfig {
     /// At least 1; default 20,000.
     ///
     /// Without this setting, or with a topic, a snapshot also waits until the log has half the size of
-    /// the previous one.
+    /// the collection.
     pub fn snapshot_every(mut self, writes: u64) -> Self {
         self.snapshot_every = Some(writes.max(1));
         self

@@ -14,7 +14,6 @@ use socket2::{Domain, Socket, Type};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt, BufReader},
     net::{TcpListener, TcpStream},
-    time::timeout,
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector, rustls::pki_types::ServerName};
 
@@ -113,28 +112,21 @@ impl TcpEndpoint {
         Ok(TcpHandshake { peer, side, token, socket: socket.into(), context })
     }
 
-    /// Dials a lane and shows the token. Each has the time `limit`, so a slow dial leaves the token unspent.
+    /// Dials a lane and shows the token. The caller applies the timeout.
     pub(in crate::transport) async fn connect(
         &self,
         address: SocketAddr,
         peer: PeerId,
         side: SideLaneKind,
         token: ConnectionTag,
-        limit: Duration,
     ) -> io::Result<TcpConnection> {
         let config = self.identity.client(peer, side).map_err(io::Error::other)?;
-        let handshake = async {
-            let socket = buffered(TcpStream::connect(address).await?)?;
-            let name = ServerName::from(address.ip());
-            TlsConnector::from(Arc::new(config)).connect(name, socket).await
-        };
-        let mut socket = timeout(limit, handshake).await??;
+        let socket = buffered(TcpStream::connect(address).await?)?;
 
-        let admission = async {
-            socket.write_all(&token).await?;
-            TcpConnection::dial(socket.into(), token, self.context.clone()).await
-        };
-        timeout(limit, admission).await?
+        let name = ServerName::from(address.ip());
+        let mut socket = TlsConnector::from(Arc::new(config)).connect(name, socket).await?;
+        socket.write_all(&token).await?;
+        TcpConnection::dial(socket.into(), token, self.context.clone()).await
     }
 }
 

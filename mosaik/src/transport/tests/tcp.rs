@@ -78,40 +78,68 @@ async fn forward_until(
     }
 }
 
+/// Connects two nodes, and frees the TCP port of the second for a firewall.
+async fn pair_behind_firewall() -> (Transport, Transport, Link, Link) {
+    // The idle timeout would close a lane too, so it is longer than the test.
+    let [a, b] = [1, 2].map(|seed| {
+        let mut parts = parts(seed, 1, "test");
+        parts.config.idle_timeout = 100 * PATIENCE;
+        node_over(Tcp, parts)
+    });
+    let (a, b) = tokio::join!(a, b);
+    endpoint(&b).close();
+
+    let to = b.addr().borrow().clone();
+    let there = a.connect(to).await.unwrap();
+    let back = link_of(&b, a.id()).await;
+    (a, b, there, back)
+}
+
+async fn both_ends_close(there: &Link, back: &Link) {
+    let closed = async {
+        while there.uses_tcp() || back.uses_tcp() {
+            sleep(Duration::from_millis(1)).await;
+        }
+    };
+    timeout(PATIENCE, closed).await.expect("both sides close the lane");
+}
+
 #[tokio::test]
 async fn open_lane_that_falls_silent_moves_to_quic() {
     for dialler_sends in [true, false] {
-        // The idle timeout would close the lane too, so it is longer than the test.
-        let [a, b] = [1, 2].map(|seed| {
-            let mut parts = parts(seed, 1, "test");
-            parts.config.idle_timeout = 100 * PATIENCE;
-            node_over(Tcp, parts)
-        });
-        let (a, b) = tokio::join!(a, b);
-        let to = b.addr().borrow().clone();
-        let there = a.connect(to).await.unwrap();
-        let back = link_of(&b, a.id()).await;
+        let (a, b, there, back) = pair_behind_firewall().await;
         let (from, to) = if dialler_sends { (&there, &back) } else { (&back, &there) };
 
-        // A firewall takes the port of b, which listens behind it.
-        endpoint(&b).close();
         let firewall = TcpListener::bind(address(&b)).await.unwrap();
         let behind = listen_elsewhere(&b, &parts(2, 1, "test").secret_key);
         let _sockets = forward_until(&firewall, behind, bulk(from, to, 3)).await;
         assert!(there.uses_tcp() && back.uses_tcp());
 
         let _lost = from.open_bulk(to.reserve_bulk().id()).await.unwrap();
-        let closed = async {
-            while there.uses_tcp() || back.uses_tcp() {
-                sleep(Duration::from_millis(1)).await;
-            }
-        };
-        timeout(PATIENCE, closed).await.expect("both sides close the lane");
+        both_ends_close(&there, &back).await;
 
         bulk(from, to, 300).await;
         assert!(there.has_lane(SideLaneKind::Bulk) && !there.uses_tcp());
         tokio::join!(a.close(), b.close());
     }
+}
+
+#[tokio::test]
+async fn lane_that_only_the_dialler_sees_end_closes_on_both_sides_and_counts() {
+    let (a, b, there, back) = pair_behind_firewall().await;
+    let firewall = TcpListener::bind(address(&b)).await.unwrap();
+    let behind = listen_elsewhere(&b, &parts(2, 1, "test").secret_key);
+
+    let [near, _far] = forward_until(&firewall, behind, bulk(&there, &back, 3)).await;
+    assert!(there.uses_tcp());
+
+    drop(near);
+    both_ends_close(&there, &back).await;
+    let history = *there.0.side(SideLaneKind::Bulk).tcp_history.lock();
+    assert!(matches!(history, fallback::TcpHistory::Silent(_)), "{history:?}");
+
+    bulk(&back, &there, 3).await;
+    tokio::join!(a.close(), b.close());
 }
 
 #[tokio::test]
@@ -136,7 +164,7 @@ async fn lane_needs_the_keys_of_both_nodes_and_the_token() {
     let side = SideLaneKind::Bulk;
     let token = || back.0.tokens.issue(side, &back.0);
     let is_admitted = async |from: &Transport, to: &Transport, token| {
-        let dial = endpoint(from).connect(address(&b), to.id(), side, token, 2 * PATIENCE);
+        let dial = endpoint(from).connect(address(&b), to.id(), side, token);
         timeout(PATIENCE, dial).await.expect("b responds").is_ok()
     };
 

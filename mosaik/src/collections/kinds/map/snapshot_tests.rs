@@ -39,8 +39,8 @@ async fn late_reader_loads_the_state_and_frees_its_snapshot() {
     within(20, reader.when().online()).await;
     assert_eq!(reader.len(), 128);
 
-    // Only its start is not shared with the values.
-    let is_shared = |bytes: Rope| bytes.len() > 8 << 20 && bytes.head().len() < 64 << 10;
+    // A received snapshot has no shared piece, so its head is all of it.
+    let is_shared = |bytes: Rope| bytes.len() >= bytes.head().len() + (8 << 20);
     within(20, async {
         while !is_shared(snapshot(&reader).0) {
             sleep(Duration::from_millis(10)).await;

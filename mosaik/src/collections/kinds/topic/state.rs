@@ -189,6 +189,10 @@ impl<T: Value> CollectionKind for TopicKind<T> {
         number_len(head as u64) + head + state.bytes
     }
 
+    fn stored_size(state: &Self::State) -> usize {
+        state.bytes
+    }
+
     /// The outbox without its items, and then each item after its time.
     fn encode(state: &Self::State, out: &mut dyn StateWriter) {
         put_bytes(out.buffer(), &cell(&state.outbox.without_items::<u8>()));
