@@ -43,5 +43,5 @@ async fn peers_shows_who_uses_tcp() {
     assert_eq!(map.get(&0), Some(7));
 
     let table = succeeds(&mut observing(&name, member, "peers")).await;
-    assert_has(&table, &["carrier", "TCP to 2 peers", "TCP to 1 peer", "QUIC"]);
+    assert_has(&table, &["CARRIER", "TCP to 2 peers", "TCP to 1 peer", "QUIC"]);
 }
