@@ -306,6 +306,7 @@ impl Link {
         if let Some(tcp) = tcp
             && matches!(tcp.close_reason(), Some(CloseReason::Timeout | CloseReason::TimedOut))
         {
+            this.slots.fail_waiting();
             fallback::on_lost(self, side, tcp.token()).await;
             // The peer has ignored earlier requests, so the waiters ask again at once.
             this.requested_at.lock().take();

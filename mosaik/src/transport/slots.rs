@@ -87,6 +87,11 @@ impl Slots {
         self.reserved.load(Ordering::Relaxed)
     }
 
+    /// Fails the slots that still wait for their single stream, which a lost connection may have carried.
+    pub(super) fn fail_waiting(&self) {
+        self.expected.lock().retain(|_, target| matches!(target, SlotTarget::Again(_)));
+    }
+
     /// Delivers a stream to its slot, or refuses it with `StreamNotFound`.
     pub(super) fn hand_over(
         &self,

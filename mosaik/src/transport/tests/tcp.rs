@@ -115,8 +115,10 @@ async fn open_lane_that_falls_silent_moves_to_quic() {
         let _sockets = forward_until(&firewall, behind, bulk(from, to, 3)).await;
         assert!(there.uses_tcp() && back.uses_tcp());
 
-        let _lost = from.open_bulk(to.reserve_bulk().id()).await.unwrap();
+        let mut slot = to.reserve_bulk();
+        let _lost = from.open_bulk(slot.id()).await.unwrap();
         both_ends_close(&there, &back).await;
+        assert!(timeout(PATIENCE, slot.stream()).await.expect("the slot stops waiting").is_err());
 
         bulk(from, to, 300).await;
         assert!(there.has_lane(SideLaneKind::Bulk) && !there.uses_tcp());
