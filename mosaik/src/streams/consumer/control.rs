@@ -20,7 +20,9 @@ use crate::{
         meter::ConsumerMeter,
         protocol::{ConsumerMessage, ProducerMessage, RESPONSE_LIMIT, next_known},
     },
-    transport::{BulkSlot, MessageError, MessageReader, MessageWriter, RecvStream, SendStream},
+    transport::{
+        BulkSlot, CloseReason, MessageError, MessageReader, MessageWriter, RecvStream, SendStream,
+    },
 };
 
 /// The time for a producer to respond, and to open the data stream. After it the consumer pauses
@@ -217,11 +219,12 @@ async fn hold(core: &ConsumerState, number: u64, taken: &Arc<TakenSignal>) -> Bu
 pub(super) struct DataEnd {
     outcome: oneshot::Receiver<SourceOutcome>,
     taken: Option<u64>,
+    is_lost: bool,
 }
 
 impl DataEnd {
     pub(super) fn new(outcome: oneshot::Receiver<SourceOutcome>) -> Self {
-        Self { outcome, taken: None }
+        Self { outcome, taken: None, is_lost: false }
     }
 
     /// Waits for the end; `None` if it was returned before or the source was dropped. Cancel safe.
@@ -231,6 +234,7 @@ impl DataEnd {
         }
         let SourceOutcome { end, taken } = (&mut self.outcome).await.ok()?;
         self.taken = Some(taken);
+        self.is_lost = matches!(end, SourceEnd::Lost(_));
         Some(end)
     }
 
@@ -269,6 +273,10 @@ pub(super) async fn linger(
         }
     };
 
+    if ended.is_lost {
+        // A finished stream would tell the producer that the consumer has left.
+        return writer.reset(CloseReason::UnexpectedClose);
+    }
     if let Some(next) = next
         && writer.send(&ConsumerMessage::Taken(next)).await.is_ok()
     {

@@ -374,6 +374,7 @@ impl Worker {
                 return self.core.remove_without_loss(cursor);
             }
             LossCause::ConsumerLeft if member.group.is_some() => LossCause::NoMember,
+            LossCause::Disconnected if self.core.closing.is_cancelled() => LossCause::ProducerEnded,
             cause => cause,
         };
         self.core.leave(cursor, member.recipient(), cause);
