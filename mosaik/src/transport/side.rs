@@ -321,6 +321,11 @@ impl Link {
     }
 
     #[cfg(test)]
+    pub(crate) fn break_bulk_lane(&self) {
+        self.break_lane(SideLaneKind::Bulk);
+    }
+
+    #[cfg(test)]
     pub(super) fn has_lane(&self, side: SideLaneKind) -> bool {
         self.0.side(side).connection().is_some()
     }

@@ -89,3 +89,26 @@ fn items_that_a_stopping_node_cannot_deliver_are_counted() {
         assert_eq!(meter.lost.counts(), [("ProducerEnded", 10)]);
     });
 }
+
+#[test]
+fn items_on_a_lane_that_breaks_while_the_producer_ends_are_counted() {
+    with_nodes(async |n| {
+        let producer = n[0].streams().produce::<u64>();
+        let meter = n[0].streams().0.registry.get(producer.stream_id()).unwrap().meter.clone();
+        let mut consumer = n[1].streams().consume::<u64>();
+        producer.send(0).await.unwrap();
+        assert_eq!(soon(consumer.recv()).await, Some(0));
+        sleep(SECOND).await;
+
+        for item in 1..=10 {
+            producer.send(item).await.unwrap();
+        }
+        drop(producer);
+        // Less than the latency: the items and the producer's last message are on their way.
+        sleep(SECOND / 500).await;
+        n[1].streams().0.transport.link(&n[0].local().id()).unwrap().break_bulk_lane();
+
+        until(|| !meter.lost.counts().is_empty()).await;
+        assert_eq!(meter.lost.counts(), [("ProducerEnded", 10)]);
+    });
+}
