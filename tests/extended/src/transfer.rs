@@ -23,7 +23,7 @@ pub struct Taken {
     pub encoded: u64,
     /// At the member that made the snapshot, kept it and sent it.
     pub sender: u64,
-    /// At the one that received it, kept it and made a state of it.
+    /// At the one that received it, made a state of it and freed it.
     pub receiver: u64,
 }
 
@@ -57,18 +57,14 @@ pub fn measure(name: &str, megabytes: u64, directory: Option<&str>) -> anyhow::R
     request(&mut receiver, "read")?;
     request(&mut receiver, &format!("reach {version}"))?;
     let (_, peak) = memory(&mut sender)?;
-    let (after, receiver_peak) = memory(&mut receiver)?;
     // Keys are about as long as this; each entry has four bytes more.
     let encoded = count * (VALUE + count.to_string().len() as u64 + 4);
-    // The receiver ends up with the state and the snapshot, which it keeps for other members.
-    let state = after.saturating_sub(encoded);
+    let (state, receiver_peak) = freed(&mut receiver, encoded / 2)?;
     let (sender, receiver) = (peak.max(made).saturating_sub(before), receiver_peak - state);
     println!("{}", Taken { encoded, sender, receiver });
     let [state, sender, receiver] =
         [state, peak.max(made).max(filled), receiver_peak].map(|bytes| bytes / 1_000_000);
-    println!(
-        "peaks: the sender {sender} MB, the receiver {receiver} MB, only the state {state} MB"
-    );
+    println!("peaks: the sender {sender} MB, the receiver {receiver} MB; at rest {state} MB");
     Ok(())
 }
 
@@ -88,6 +84,23 @@ fn settled(node: &mut NodeProcess) -> anyhow::Result<u64> {
         (last, most) = (now, most.max(peak));
     }
     Ok(most)
+}
+
+/// Waits until the resident bytes are at least `bytes` below their peak. Returns both.
+fn freed(node: &mut NodeProcess, bytes: u64) -> anyhow::Result<(u64, u64)> {
+    let (mut most, begun) = (0, Instant::now());
+    loop {
+        let (now, peak) = memory(node)?;
+        most = most.max(peak);
+        if now + bytes <= most {
+            // Memory may have been on its way back to the system.
+            thread::sleep(Duration::from_millis(100));
+            return Ok((now.min(memory(node)?.0), most));
+        }
+
+        ensure!(begun.elapsed() < PATIENCE, "the receiver does not free the snapshot");
+        thread::sleep(Duration::from_millis(100));
+    }
 }
 
 /// Sends a line and returns the response.
