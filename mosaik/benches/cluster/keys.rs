@@ -12,7 +12,7 @@ const KEYS: u64 = 3_600_000;
 /// Enough for a snapshot of the full table.
 const MEASURED: u64 = 300_000;
 
-#[mosaik::group_state("bench.keys", quorum = 1)]
+#[mosaik::group_state("bench.keys", quorum = 1, snapshot_every = 20_000)]
 #[derive(Clone, Default)]
 struct Payments(u64);
 

@@ -15,7 +15,7 @@ use crate::figures::{Figures, Goal, Unit};
 const ENTRIES: u64 = 1_000_000;
 const SNAPSHOT_EVERY: u64 = 20_000;
 
-#[mosaik::group_state("bench.large", quorum = 1)]
+#[mosaik::group_state("bench.large", quorum = 1, snapshot_every = 20_000)]
 #[derive(Clone, Default)]
 struct Orders {
     persistent: OrdMap<u64, String>,
