@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # Installs the other systems' servers from Debian's packages, and prints the table of performance.md.
-# Takes about 35 minutes after the build. `--help` shows how to choose rows and systems, and how to count
-# context switches. A system that fails leaves its cell empty; the script fails only if mosaik does.
+# Takes about 45 minutes after the build, with `--seconds 1`. `--help` shows how to choose rows and systems,
+# and how to count context switches. A system that fails leaves its cell empty; the script fails only if
+# mosaik does.
 set -euo pipefail
 cd "$(dirname "$0")"
 
