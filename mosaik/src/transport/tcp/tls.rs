@@ -53,7 +53,8 @@ impl TlsIdentity {
 
         // Encryption is the largest cost of a busy lane, and AES-128 takes less time than AES-256.
         let cipher_suites = vec![TLS13_AES_128_GCM_SHA256, TLS13_CHACHA20_POLY1305_SHA256];
-        let provider = CryptoProvider { cipher_suites, ..ring::default_provider() };
+        let quic_provider = Arc::unwrap_or_clone(iroh::tls::default_provider());
+        let provider = CryptoProvider { cipher_suites, ..quic_provider };
         Ok(Self { key: Arc::new(key), provider: Arc::new(provider) })
     }
 
