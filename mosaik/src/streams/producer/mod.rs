@@ -88,11 +88,11 @@ thread_local! {
 ///
 /// # As a [`Sink`](futures::Sink)
 /// `feed` gathers items, `flush` waits until they have been handed to the transport for every
-/// consumer that the producer waits for, and so does `close`. What is gathered for a consumer that
-/// has not confirmed the last 128 writes, less than 16 KiB, is not waited for. From a handle's
-/// 129th `flush` on, no such small rest is, so that `SinkExt::send` is as fast as [`Producer::send`],
-/// unless a share group subscribes. The latter method needs no `mut` and no import, and does not
-/// wait: the stream goes on with the item by itself.
+/// consumer that the producer waits for, and so does `close`. Neither waits for less than 16 KiB of
+/// items if their consumer has not confirmed the last 128 writes. After a handle's 128th `flush`,
+/// `flush` never waits for less than 16 KiB, unless a share group subscribes. So `SinkExt::send` is
+/// as fast as [`Producer::send`]. The latter method needs no `mut` and no import, and does not wait:
+/// the stream goes on with the item by itself.
 ///
 /// `feed`, `flush` and `close` are cancel safe: a `feed` that is dropped before it returns has
 /// taken nothing, and the others can be called again. `SinkExt::send` is not: it feeds the item,
