@@ -19,8 +19,7 @@ use super::{
     iroh::IrohIncoming,
     lane::LaneConnection,
     session::greet,
-    stream::SendStream,
-    tcp::TcpEndpoint,
+    tcp::{LaneSocket, TcpConnection, TcpEndpoint},
 };
 use crate::id::PeerId;
 
@@ -151,30 +150,65 @@ fn evict_idle_for(transport: &Transport, peer: &PeerId) -> bool {
     }
 }
 
-/// Admits a side lane that presents the token issued on its control connection.
+/// The result of a connection that has shown a valid token.
+enum SideAdmission {
+    /// The token was issued on this link, for a new lane.
+    Opened(Link, SideLaneKind, LaneConnection),
+    /// The token is that of an open TCP lane, which has taken the connection as its socket.
+    Resumed,
+}
+
+impl SideAdmission {
+    async fn serve(self, transport: &Transport) {
+        if let Self::Opened(link, side, lane) = self {
+            link.serve_lane(side, transport, lane).await;
+        }
+    }
+}
+
 async fn accept_side(
     transport: &Transport,
     side: SideLaneKind,
     connection: Connection,
     permit: HandshakePermit,
 ) {
-    let reading = timeout(transport.0.config.hello_timeout, read_token(&connection));
-    let redeemed = match permit.during(reading).await {
-        Some(Ok(Some((token, confirm)))) => {
-            let link = transport.0.tokens.redeem(&token, side, &connection.remote_id());
-            link.map(|link| (link, confirm))
-        }
-        _ => None,
-    };
+    let admission = admit_quic_lane(transport, side, connection.clone());
+    let admitted = permit.during(timeout(transport.0.config.hello_timeout, admission)).await;
     drop(permit);
 
-    match redeemed {
-        Some((link, mut confirm)) => {
-            confirm.finish();
-            link.serve_lane(side, transport, LaneConnection::Quic(connection)).await;
-        }
+    match admitted.and_then(Result::ok).flatten() {
+        Some(admitted) => admitted.serve(transport).await,
         None => refuse_connection(transport, &connection, CloseReason::ProtocolViolation),
     }
+}
+
+async fn admit_quic_lane(
+    transport: &Transport,
+    side: SideLaneKind,
+    connection: Connection,
+) -> Option<SideAdmission> {
+    let peer = connection.remote_id();
+    let (mut send, mut recv) = connection.accept_bi().await.ok()?;
+    let token = recv.read_array().await?;
+
+    if let Some(lane) = open_tcp_lane(transport, &peer, token) {
+        lane.socket().accept(LaneSocket::quic(connection, send, recv)).await.ok()?;
+        return Some(SideAdmission::Resumed);
+    }
+
+    // For a new lane the stream ends after the token, and the end of this half confirms it.
+    let None = recv.read_chunk().await.ok()? else { return None };
+    let link = transport.0.tokens.redeem(&token, side, &peer)?;
+    send.finish();
+    Some(SideAdmission::Opened(link, side, LaneConnection::Quic(connection)))
+}
+
+fn open_tcp_lane(
+    transport: &Transport,
+    peer: &PeerId,
+    token: ConnectionTag,
+) -> Option<TcpConnection> {
+    transport.link(peer)?.tcp_lane_of(token)
 }
 
 /// Accepts side lanes over TCP. Their handshakes have their own permits, so they never keep out a peer.
@@ -202,7 +236,7 @@ pub(super) async fn accept_tcp_lanes(transport: Transport, endpoint: Arc<TcpEndp
             drop(permit);
 
             match admitted.and_then(Result::ok).unwrap_or(Err(CloseReason::Timeout)) {
-                Ok((link, side, lane)) => link.serve_lane(side, &this, lane).await,
+                Ok(admitted) => admitted.serve(&this).await,
                 Err(reason) => this.0.counts.refused(reason),
             }
         });
@@ -213,31 +247,24 @@ async fn admit_tcp_lane(
     transport: &Transport,
     endpoint: &TcpEndpoint,
     socket: TcpStream,
-) -> Result<(Link, SideLaneKind, LaneConnection), CloseReason> {
+) -> Result<SideAdmission, CloseReason> {
     let failed = |_: io::Error| CloseReason::Failed;
     let handshake = endpoint.handshake(socket).await.map_err(failed)?;
     transport.0.counts.opened();
 
+    if let Some(lane) = open_tcp_lane(transport, &handshake.peer, handshake.token) {
+        lane.socket().accept(handshake.socket).await.map_err(failed)?;
+        return Ok(SideAdmission::Resumed);
+    }
+
     let side = handshake.side;
     let link = transport.0.tokens.redeem(&handshake.token, side, &handshake.peer);
     let link = link.ok_or(CloseReason::ProtocolViolation)?;
-    Ok((link, side, LaneConnection::Tcp(handshake.confirm().await.map_err(failed)?)))
+    let lane = handshake.confirm().await.map_err(failed)?;
+    Ok(SideAdmission::Opened(link, side, LaneConnection::Tcp(lane)))
 }
 
 fn refuse_connection(transport: &Transport, connection: &Connection, reason: CloseReason) {
     transport.0.counts.refused(reason);
     connection.close(reason);
-}
-
-/// Reads the dialler's token, and returns it with the stream on which to confirm it.
-async fn read_token(connection: &Connection) -> Option<(ConnectionTag, SendStream)> {
-    let (confirm, mut recv) = connection.accept_bi().await.ok()?;
-    let mut bytes = Vec::with_capacity(ConnectionTag::default().len());
-    while let Some(chunk) = recv.read_chunk().await.ok()? {
-        bytes.extend_from_slice(&chunk);
-        if bytes.len() > ConnectionTag::default().len() {
-            return None;
-        }
-    }
-    Some((bytes.try_into().ok()?, confirm))
 }

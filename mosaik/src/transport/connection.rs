@@ -5,6 +5,8 @@ use std::{
     time::Duration,
 };
 
+use serde::{Deserialize, Serialize};
+
 use super::{
     close::CloseReason,
     error::OpenError,
@@ -29,7 +31,7 @@ pub(crate) enum LaneKind {
 }
 
 /// The side lanes: all lanes other than control.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) enum SideLaneKind {
     /// Stream data and other large messages.
     Bulk,

@@ -1,60 +1,43 @@
-//! Chooses between TCP and QUIC for a side lane, and gives up a TCP connection that has fallen silent.
+//! Chooses between TCP and QUIC for a side lane, and moves an open TCP lane between the two.
+//!
+//! A lane whose first dial over TCP fails is a plain connection of QUIC. One that loses its TCP socket
+//! later keeps its streams: the dialler resumes it over a stream of QUIC, and tries TCP again from there.
 
-use std::time::Duration;
+use std::{
+    convert::Infallible, future::pending, io, sync::atomic::Ordering::Relaxed, time::Duration,
+};
 
-use tokio::time::{Instant, timeout};
+use bytes::Bytes;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     Capability, Transport,
     close::CloseReason,
-    connection::SideLaneKind,
+    connection::{LaneKind, SideLaneKind},
     hello::{ConnectionTag, LaneSignal},
     link::Link,
-    tcp::TcpConnection,
+    side::OPEN_TIMEOUT,
+    tcp::{LaneCarrier, LaneSocket, SocketStatus, TcpConnection, TcpReport},
 };
+use crate::util::backoff::Backoff;
 
-/// Timeout for a dial, unless [`REDIAL_TIMEOUT`] is longer on a slow path. After it QUIC is dialled.
-const TCP_TIMEOUT: Duration = Duration::from_millis(800);
+/// Timeout for a dial over TCP, beside [`ROUND_TRIPS`]. After it QUIC is dialled.
+const TCP_TIMEOUT: Duration = Duration::from_millis(700);
 /// Timeout for bytes that the peer has reported as sent, beside [`ROUND_TRIPS`]. TCP's first retransmission
 /// fits into it.
 const SILENCE_TIMEOUT: Duration = Duration::from_millis(350);
-/// Replaces [`TCP_TIMEOUT`] after a silence, which has used most of the second. Also beside [`ROUND_TRIPS`].
-const REDIAL_TIMEOUT: Duration = Duration::from_millis(200);
 /// A dial takes one round trip each for TCP, TLS and the token.
 const ROUND_TRIPS: u32 = 3;
-/// A second silence within this time means that the path lets only handshakes through.
-const SILENCES_APART: Duration = Duration::from_secs(60);
+/// The longest pause of a lane that moves to QUIC, beside its round trips.
+pub(super) const FALLBACK_TIME: Duration = Duration::from_secs(1);
 
-/// The faults that a lane has had over TCP.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) enum TcpHistory {
-    #[default]
-    Clean,
-    /// A connection fell silent or was reset at this time.
-    Silent(Instant),
-    /// The lane uses QUIC as long as the link lasts.
-    Failed,
-}
-
-impl TcpHistory {
-    /// Returns `None` if TCP is not to be dialled.
-    fn dial_timeout(self, rtt: Duration, now: Instant) -> Option<Duration> {
-        let shortest = REDIAL_TIMEOUT + rtt * ROUND_TRIPS;
-        match self {
-            Self::Silent(at) if now < at + SILENCES_APART => Some(shortest),
-            Self::Clean | Self::Silent(_) => Some(shortest.max(TCP_TIMEOUT)),
-            Self::Failed => None,
-        }
-    }
-
-    fn after_silence(self, now: Instant) -> Self {
-        match self {
-            Self::Silent(at) if now < at + SILENCES_APART => Self::Failed,
-            Self::Clean | Self::Silent(_) => Self::Silent(now),
-            Self::Failed => Self::Failed,
-        }
-    }
-}
+/// The pauses before the dials over TCP of a lane that has moved to QUIC. They grow, because a path that
+/// lets only handshakes through stalls the lane each time.
+const TCP_PAUSES: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(300));
+/// A TCP socket that lasts this long resets the pauses.
+const STABLE_AFTER: Duration = Duration::from_secs(60);
+/// The pause after a dial or a socket of QUIC has failed.
+const QUIC_PAUSE: Duration = Duration::from_millis(100);
 
 /// The result of [`dial_tcp`].
 pub(super) enum TcpDial {
@@ -72,15 +55,15 @@ pub(super) async fn dial_tcp(
     side: SideLaneKind,
     token: ConnectionTag,
 ) -> TcpDial {
-    let endpoint = transport.0.tcp.as_ref().filter(|_| link.supports(Capability::TcpLanes));
-    let address = link.0.connection.direct_address();
-    let history = &link.0.side(side).tcp_history;
-    let limit = history.lock().dial_timeout(link.rtt().unwrap_or_default(), Instant::now());
-    let (Some(endpoint), Some(address), Some(limit)) = (endpoint, address, limit) else {
+    let has_failed = &link.0.side(side).has_tcp_failed;
+    let is_wanted = link.supports(Capability::TcpLanes) && !has_failed.load(Relaxed);
+    let endpoint = transport.0.tcp.as_ref().filter(|_| is_wanted);
+    let (Some(endpoint), Some(address)) = (endpoint, link.0.connection.direct_address()) else {
         return TcpDial::Skipped;
     };
 
-    let cause = match timeout(limit, endpoint.connect(address, link.peer(), side, token)).await {
+    let dial = endpoint.connect(address, link.peer(), side, token);
+    let cause = match timeout(with_round_trips(TCP_TIMEOUT, link), dial).await {
         Ok(Ok(connection)) => {
             transport.0.counts.opened();
             return TcpDial::Open(connection);
@@ -88,89 +71,171 @@ pub(super) async fn dial_tcp(
         Ok(Err(error)) => format!("{address}: {error}"),
         Err(_) => format!("{address} has not responded"),
     };
-    *history.lock() = TcpHistory::Failed;
+    has_failed.store(true, Relaxed);
     log_fallback(link, &cause);
 
     // The peer may have opened its end, and then ignores a request. Signals fail only once the link is closed.
-    let _ = link.signal(LaneSignal::TcpLost { token }).await;
+    let _ = link.signal(LaneSignal::TcpClosed { token }).await;
     let _ = link.signal(LaneSignal::requesting(side)).await;
     TcpDial::Failed
 }
 
-/// Sends the reports of a connection to the peer. Returns once it is silent, and closed.
-pub(super) async fn watch(link: &Link, connection: &TcpConnection) {
-    let (token, progress) = (connection.token(), connection.progress());
-    let report = async {
-        loop {
-            let bytes = progress.next_report().await;
-            // It fails only once the link is closed, and the lane with it.
-            let _ = link.signal(LaneSignal::TcpSent { token, bytes }).await;
-        }
-    };
+/// Keeps an open TCP lane supplied with reports and with a socket.
+pub(super) async fn supervise(
+    transport: &Transport,
+    link: &Link,
+    side: SideLaneKind,
+    lane: &TcpConnection,
+) -> Infallible {
+    let is_dialler = link.0.dialled.is_some();
+    if is_dialler {
+        // A signal fails only once the link is closed, and the lane with it.
+        let _ = link.signal(LaneSignal::TcpOpened { side, token: lane.token() }).await;
+    }
+
+    let dialler = SocketDialler { transport, link, side, lane };
     tokio::select! {
-        () = progress.silent() => connection.close(CloseReason::Timeout),
-        () = report => {}
+        never = send_reports(link, lane) => never,
+        never = send_losses(link, lane) => never,
+        never = dialler.run(), if is_dialler => never,
     }
 }
 
-/// Handles the end of a connection that has fallen silent or was reset.
-pub(super) async fn on_lost(link: &Link, side: SideLaneKind, token: ConnectionTag) {
-    if link.0.dialled.is_some() {
-        let mut history = link.0.side(side).tcp_history.lock();
-        *history = history.after_silence(Instant::now());
-        match *history {
-            TcpHistory::Failed => log_fallback(link, "two connections were lost within a minute"),
-            _ => tracing::debug!(peer = %link.peer().fmt_short(), "a TCP lane was lost"),
+async fn send_reports(link: &Link, lane: &TcpConnection) -> Infallible {
+    loop {
+        let report = lane.socket().progress.next_report().await;
+        let _ = link.signal(LaneSignal::TcpReport { token: lane.token(), report }).await;
+    }
+}
+
+/// Only one end may notice that a TCP socket is lost. In QUIC, both do.
+async fn send_losses(link: &Link, lane: &TcpConnection) -> Infallible {
+    let mut status = lane.socket().status();
+    status.mark_changed();
+
+    while status.changed().await.is_ok() {
+        if *status.borrow_and_update() == SocketStatus::Lost(LaneCarrier::Tcp) {
+            // The other lane has the same port, and would add its own pause at its next use.
+            link.tcp_lanes().for_each(|lane| lane.socket().drop_tcp());
+            let _ = link.signal(LaneSignal::TcpLost { token: lane.token() }).await;
+        }
+    }
+    pending().await
+}
+
+/// Dials the sockets of a TCP lane after its first.
+struct SocketDialler<'a> {
+    transport: &'a Transport,
+    link: &'a Link,
+    side: SideLaneKind,
+    lane: &'a TcpConnection,
+}
+
+impl SocketDialler<'_> {
+    async fn run(&self) -> Infallible {
+        let mut status = self.lane.socket().status();
+        let mut pauses = TCP_PAUSES;
+
+        loop {
+            let (current, since) = (*status.borrow_and_update(), Instant::now());
+            match current {
+                SocketStatus::Open(LaneCarrier::Tcp) => {
+                    let _ = status.changed().await;
+                    if since.elapsed() >= STABLE_AFTER {
+                        pauses.reset();
+                    }
+                }
+                SocketStatus::Lost(LaneCarrier::Tcp) => {
+                    self.resume_over_quic().await;
+                    log_fallback(self.link, "its connection was reset or fell silent");
+                }
+                SocketStatus::Open(LaneCarrier::Quic) => tokio::select! {
+                    _ = status.changed() => {}
+                    socket = self.redial_tcp(&mut pauses) => self.resume_over_tcp(socket).await,
+                },
+                SocketStatus::Lost(LaneCarrier::Quic) => {
+                    sleep(QUIC_PAUSE).await;
+                    self.resume_over_quic().await;
+                }
+            }
         }
     }
 
-    // The peer may still have its end open, and ignores requests for the lane until that closes.
-    let _ = link.signal(LaneSignal::TcpLost { token }).await;
+    /// Tries until it succeeds. The lane ends by its idle timeout otherwise.
+    async fn resume_over_quic(&self) {
+        let attempt = async || {
+            let socket = self.dial_quic().await.ok_or(io::ErrorKind::NotConnected)?;
+            self.lane.socket().resume(socket).await
+        };
+        while !matches!(timeout(OPEN_TIMEOUT, attempt()).await, Ok(Ok(()))) {
+            sleep(QUIC_PAUSE).await;
+        }
+    }
+
+    async fn dial_quic(&self) -> Option<LaneSocket> {
+        let address = self.link.0.dialled.clone()?;
+        let connection = self.transport.dial_lane(address, LaneKind::Side(self.side)).await.ok()?;
+
+        let (mut send, recv) = connection.open_bi().await.ok()?;
+        send.write_all_chunks(&mut [Bytes::copy_from_slice(&self.lane.token())]).await.ok()?;
+        Some(LaneSocket::quic(connection, send, recv))
+    }
+
+    /// Dials after each pause, until the peer responds. The lane goes on over QUIC meanwhile.
+    async fn redial_tcp(&self, pauses: &mut Backoff) -> LaneSocket {
+        let Self { transport, link, side, lane } = *self;
+        let Some(endpoint) = &transport.0.tcp else { return pending().await };
+
+        loop {
+            sleep(pauses.pause()).await;
+            let Some(address) = link.0.connection.direct_address() else { continue };
+
+            let dial = endpoint.connect_socket(address, link.peer(), side, lane.token());
+            if let Ok(Ok(socket)) = timeout(with_round_trips(TCP_TIMEOUT, link), dial).await {
+                transport.0.counts.opened();
+                return socket;
+            }
+        }
+    }
+
+    async fn resume_over_tcp(&self, socket: LaneSocket) {
+        let limit = with_round_trips(SILENCE_TIMEOUT, self.link);
+        if let Ok(Ok(())) = timeout(limit, self.lane.socket().resume(socket)).await {
+            tracing::info!(peer = %self.link.peer().fmt_short(), "a lane uses TCP again");
+        }
+    }
 }
 
-/// Handles [`LaneSignal::TcpSent`].
-pub(super) fn on_sent(link: &Link, token: ConnectionTag, bytes: u64) {
-    if let Some(connection) = find(link, token) {
-        let limit = SILENCE_TIMEOUT + link.rtt().unwrap_or_default() * ROUND_TRIPS;
-        connection.progress().expect(bytes, limit);
+/// Handles [`LaneSignal::TcpReport`].
+pub(super) fn on_report(link: &Link, token: ConnectionTag, report: TcpReport) {
+    if let Some(lane) = link.tcp_lane_of(token) {
+        lane.socket().acknowledge(report.received);
+        lane.socket().progress.expect(report.sent, with_round_trips(SILENCE_TIMEOUT, link));
     }
 }
 
 /// Handles [`LaneSignal::TcpLost`].
-pub(super) fn on_lost_by_peer(link: &Link, token: ConnectionTag) {
-    if let Some(connection) = find(link, token) {
-        connection.close(CloseReason::Timeout);
+pub(super) async fn on_lost(link: &Link, token: ConnectionTag) {
+    match link.tcp_lane_of(token) {
+        Some(lane) => lane.socket().drop_tcp(),
+        // The acceptor has opened a lane whose dial had timed out, and would wait for a socket.
+        None if link.0.dialled.is_some() => _ = link.signal(LaneSignal::TcpClosed { token }).await,
+        None => {}
     }
 }
 
-/// Returns the open connection that was dialled with this token.
-fn find(link: &Link, token: ConnectionTag) -> Option<TcpConnection> {
-    SideLaneKind::ALL.into_iter().find_map(|side| {
-        let connection = link.0.side(side).connection()?.into_tcp()?;
-        (connection.token() == token).then_some(connection)
-    })
+/// Handles [`LaneSignal::TcpClosed`].
+pub(super) fn on_closed(link: &Link, token: ConnectionTag) {
+    if let Some(lane) = link.tcp_lane_of(token) {
+        lane.close(CloseReason::Timeout);
+    }
+}
+
+fn with_round_trips(time: Duration, link: &Link) -> Duration {
+    time + link.rtt().unwrap_or_default() * ROUND_TRIPS
 }
 
 fn log_fallback(link: &Link, cause: &str) {
     let peer = link.peer().fmt_short();
     tracing::warn!(%peer, cause, "a peer is not reached over TCP, so a lane uses QUIC; open that port for TCP too");
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lane_is_dialled_again_after_one_silence_in_a_minute_but_not_after_two() {
-        let (rtt, start) = (Duration::from_millis(10), Instant::now());
-        let at = |seconds| start + Duration::from_secs(seconds);
-
-        let once = TcpHistory::Clean.after_silence(start);
-        assert_eq!(once.dial_timeout(rtt, start), Some(Duration::from_millis(230)));
-        assert_eq!(once.dial_timeout(rtt, at(60)), Some(TCP_TIMEOUT));
-        assert_eq!(once.dial_timeout(30 * rtt, at(60)), Some(Duration::from_millis(1100)));
-
-        assert!(once.after_silence(at(60)).dial_timeout(rtt, at(60)).is_some());
-        assert_eq!(once.after_silence(at(59)).dial_timeout(rtt, at(1000)), None);
-    }
 }

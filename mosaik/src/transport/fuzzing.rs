@@ -17,6 +17,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     });
     hello.samples = hello::samples().iter().map(encoded).collect();
 
+    let report = tcp::TcpReport { sent: 300, received: 7 };
     let signals = Decoder::new("transport/signal", |bytes| {
         schema::decode_prefix::<hello::LaneSignal>(bytes).is_ok()
     })
@@ -24,7 +25,9 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     .sample(encoded(&hello::LaneSignal::token(SideLaneKind::Bulk, [7; 16])))
     .sample(encoded(&hello::LaneSignal::requesting(SideLaneKind::Log)))
     .sample(encoded(&hello::LaneSignal::token(SideLaneKind::Log, [7; 16])))
-    .sample(encoded(&hello::LaneSignal::TcpSent { token: [7; 16], bytes: 300 }))
+    .sample(encoded(&hello::LaneSignal::TcpReport { token: [7; 16], report }))
+    .sample(encoded(&hello::LaneSignal::TcpOpened { side: SideLaneKind::Log, token: [7; 16] }))
+    .sample(encoded(&hello::LaneSignal::TcpClosed { token: [7; 16] }))
     .sample(encoded(&hello::LaneSignal::TcpLost { token: [7; 16] }));
 
     let whole: Vec<u8> = hello.samples.iter().flat_map(|body| framed(body)).collect();

@@ -22,6 +22,7 @@ use super::{
     connection::{Binding, Connection, FlowLimits, SideLaneKind},
     error::MessageError,
     message::{MessageReader, MessageWriter},
+    tcp::TcpReport,
 };
 use crate::id::{NetworkId, PeerId};
 
@@ -82,8 +83,8 @@ pub(crate) enum Capability {
     StreamCredit = 4,
     /// The node serves `StreamKind::KeptCalls`.
     KeptCalls = 8,
-    /// The node accepts side lanes over TCP, on the numbers of its UDP ports.
-    TcpLanes = 16,
+    /// The node accepts side lanes over TCP, on the numbers of its UDP ports. Bit 16 is reserved.
+    TcpLanes = 32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -141,10 +142,14 @@ pub(super) enum LaneSignal {
     AskLog,
     /// Gives the dialler the token with which to dial the log lane.
     LogToken(ConnectionTag),
-    /// Reports the bytes that were written to the TCP lane with this token. Needs [`Capability::TcpLanes`].
-    TcpSent { token: ConnectionTag, bytes: u64 },
-    /// Closes the TCP lane with this token, which has failed for the sender.
+    /// Lets the acceptor use the TCP lane with this token. This and the next three need [`Capability::TcpLanes`].
+    TcpOpened { side: SideLaneKind, token: ConnectionTag },
+    /// Reports the bytes that the sender has written to the lane, and read from it.
+    TcpReport { token: ConnectionTag, report: TcpReport },
+    /// Gives up the lane's TCP socket, which has failed for the sender.
     TcpLost { token: ConnectionTag },
+    /// Closes the lane, which the sender does not have any more.
+    TcpClosed { token: ConnectionTag },
 }
 
 impl LaneSignal {

@@ -366,10 +366,16 @@ impl Transport {
         self.0.peers.lock().links()
     }
 
-    /// The timeout of one departure step: `window`, extended if round trips are long.
+    /// The timeout of one departure step: `window`, extended if round trips are long, or a TCP lane may
+    /// have to move to QUIC.
     pub(crate) fn departure_window(&self, window: Duration) -> Duration {
-        let farthest = self.links().iter().filter_map(Link::rtt).max().unwrap_or_default();
-        window.max((farthest * DEPARTURE_ROUND_TRIPS).min(LONGEST_DEPARTURE))
+        let needed = |link: &Link| {
+            let fallback =
+                link.tcp_lanes().next().map_or(Duration::ZERO, |_| fallback::FALLBACK_TIME);
+            fallback + link.rtt().unwrap_or_default() * DEPARTURE_ROUND_TRIPS
+        };
+        let longest = self.links().iter().map(needed).max().unwrap_or_default();
+        window.max(longest.min(LONGEST_DEPARTURE))
     }
 
     /// Returns the time within which the connection to a killed peer ends.

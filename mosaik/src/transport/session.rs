@@ -330,8 +330,10 @@ async fn receive_signals(transport: &Transport, link: &Link, mut reader: Message
             LaneSignal::LogToken(token) if is_dialler => {
                 link.lane_granted(SideLaneKind::Log, token)
             }
-            LaneSignal::TcpSent { token, bytes } => fallback::on_sent(link, token, bytes),
-            LaneSignal::TcpLost { token } => fallback::on_lost_by_peer(link, token),
+            LaneSignal::TcpOpened { side, token } if !is_dialler => link.on_tcp_opened(side, token),
+            LaneSignal::TcpReport { token, report } => fallback::on_report(link, token, report),
+            LaneSignal::TcpLost { token } => fallback::on_lost(link, token).await,
+            LaneSignal::TcpClosed { token } => fallback::on_closed(link, token),
             _ => return violated(),
         }
     }

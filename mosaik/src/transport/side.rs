@@ -3,14 +3,11 @@
 //! It is dialled by the side that dialled the control connection, with a token that the other
 //! side gave out on the control connection: used once, bound to lane, peer and connection.
 
-use std::time::Duration;
+use std::{sync::atomic::AtomicBool, time::Duration};
 
 use ::iroh::EndpointAddr;
 use bytes::Bytes;
-use futures::{
-    future::OptionFuture,
-    stream::{FuturesUnordered, StreamExt},
-};
+use futures::stream::{FuturesUnordered, StreamExt};
 use tokio::{
     sync::watch,
     time::{Instant, sleep, timeout},
@@ -21,17 +18,18 @@ use super::{
     close::CloseReason,
     connection::{FlowLimits, LaneKind, SIDE_WINDOW, SideLaneKind, with_margin},
     error::OpenError,
-    fallback::{self, TcpDial, TcpHistory},
+    fallback::{self, TcpDial},
     hello::{ConnectionTag, LaneSignal},
     lane::LaneConnection,
     link::Link,
     session::serve_stream,
     slots::{CONTROL_SLOT, SideLaneStream, Slots},
+    tcp::TcpConnection,
 };
 use crate::util::sync::Mutex;
 
 /// Timeout for opening the lane. After it the operation that needed the lane is retried.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a stream's slot header. After it the stream is refused with `Timeout` and counted.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval between repeated requests for the lane.
@@ -48,11 +46,12 @@ pub(super) struct SideLane {
     side: SideLaneKind,
     /// The lane, while there is one.
     lane: watch::Sender<Option<LaneConnection>>,
-    /// The newest token that the peer has given us.
+    /// The newest token that the peer has given us; at the acceptor, the newest that it has confirmed.
     offered: watch::Sender<Option<ConnectionTag>>,
     /// When this side last asked for the lane.
     requested_at: Mutex<Option<Instant>>,
-    pub(super) tcp_history: Mutex<TcpHistory>,
+    /// Set once a first dial over TCP has failed. The lane then uses QUIC as long as the link lasts.
+    pub(super) has_tcp_failed: AtomicBool,
     pub(super) slots: Slots,
 }
 
@@ -63,7 +62,7 @@ impl SideLane {
             lane: watch::Sender::default(),
             offered: watch::Sender::default(),
             requested_at: Mutex::default(),
-            tcp_history: Mutex::default(),
+            has_tcp_failed: AtomicBool::new(false),
             slots: Slots::new(),
         }
     }
@@ -177,25 +176,55 @@ fn serve_as_control(transport: &Transport, link: &Link, stream: SideLaneStream) 
 }
 
 impl Link {
-    /// Returns true if a side lane is open over TCP.
+    /// Returns true if TCP carries a side lane now.
     pub(crate) fn uses_tcp(&self) -> bool {
-        let lanes = SideLaneKind::ALL.map(|side| self.0.side(side).connection());
-        lanes.iter().flatten().any(LaneConnection::is_tcp)
+        self.tcp_lanes().any(|lane| lane.socket().uses_tcp())
     }
 
-    /// Returns the log lane if it is open over TCP. Asks for it if it might be, and does not wait.
+    /// Returns the open TCP lanes, whatever carries them now.
+    pub(super) fn tcp_lanes(&self) -> impl Iterator<Item = TcpConnection> {
+        SideLaneKind::ALL.into_iter().filter_map(|side| self.0.side(side).connection()?.into_tcp())
+    }
+
+    /// Returns the open TCP lane that was dialled with this token.
+    pub(super) fn tcp_lane_of(&self, token: ConnectionTag) -> Option<TcpConnection> {
+        self.tcp_lanes().find(|lane| lane.token() == token)
+    }
+
+    /// Returns the log lane if TCP carries it now. Asks for it if it might be, and does not wait.
     pub(super) fn tcp_log_lane(&self) -> Option<LaneConnection> {
         if !self.supports(Capability::TcpLanes) {
             return None;
         }
 
         let lane = self.0.side(SideLaneKind::Log);
-        let connection = lane.connection();
+        let connection = self.usable_lane(SideLaneKind::Log);
         if connection.is_none() && lane.is_request_due() {
             // If the queue is full, a later call asks again.
             let _ = self.0.signals.try_send(self.lane_signal(SideLaneKind::Log));
         }
-        connection.filter(LaneConnection::is_tcp)
+        connection
+            .filter(|lane| matches!(lane, LaneConnection::Tcp(tcp) if tcp.socket().uses_tcp()))
+    }
+
+    /// Returns the lane if this node may open streams on it.
+    fn usable_lane(&self, side: SideLaneKind) -> Option<LaneConnection> {
+        self.0.side(side).connection().filter(|lane| match lane {
+            LaneConnection::Quic(_) => true,
+            LaneConnection::Tcp(lane) => self.is_confirmed(side, lane),
+        })
+    }
+
+    /// The acceptor waits for a signal, because the dialler may have given up a lane that has opened here.
+    fn is_confirmed(&self, side: SideLaneKind, lane: &TcpConnection) -> bool {
+        self.0.dialled.is_some() || *self.0.side(side).offered.borrow() == Some(lane.token())
+    }
+
+    /// Handles [`LaneSignal::TcpOpened`].
+    pub(super) fn on_tcp_opened(&self, side: SideLaneKind, token: ConnectionTag) {
+        let this = self.0.side(side);
+        this.offered.send_replace(Some(token));
+        this.lane.send_modify(|_| {});
     }
 
     /// Applies [`OPEN_TIMEOUT`] to the opening of a stream on a side lane.
@@ -215,7 +244,7 @@ impl Link {
         let mut lane = this.lane.subscribe();
         loop {
             lane.mark_unchanged();
-            if let Some(connection) = this.connection() {
+            if let Some(connection) = self.usable_lane(side) {
                 return Ok(connection);
             }
 
@@ -296,22 +325,38 @@ impl Link {
         lane: LaneConnection,
     ) {
         let this = self.0.side(side);
-        let tcp = lane.clone().into_tcp();
-        let watch = OptionFuture::from(tcp.as_ref().map(|tcp| fallback::watch(self, tcp)));
-        tokio::select! {
-            () = this.serve(transport, self, lane) => {}
-            Some(()) = watch => {}
-        }
-
-        if let Some(tcp) = tcp
-            && matches!(tcp.close_reason(), Some(CloseReason::Timeout | CloseReason::TimedOut))
-        {
-            this.slots.fail_waiting();
-            fallback::on_lost(self, side, tcp.token()).await;
-            // The peer has ignored earlier requests, so the waiters ask again at once.
-            this.requested_at.lock().take();
+        match lane.clone().into_tcp() {
+            None => this.serve(transport, self, lane).await,
+            Some(tcp) => {
+                tokio::select! {
+                    biased;
+                    () = this.serve(transport, self, lane) => {}
+                    never = Box::pin(fallback::supervise(transport, self, side, &tcp)) => match never {},
+                }
+                self.on_tcp_lane_closed(side, &tcp).await;
+            }
         }
         this.lane.send_if_modified(|lane| lane.take_if(|lane| lane.is_closed()).is_some());
+    }
+
+    async fn on_tcp_lane_closed(&self, side: SideLaneKind, lane: &TcpConnection) {
+        let this = self.0.side(side);
+        let is_lost =
+            matches!(lane.close_reason(), Some(CloseReason::Timeout | CloseReason::TimedOut));
+        if is_lost && self.is_confirmed(side, lane) {
+            this.slots.fail_waiting();
+        }
+
+        // Without a socket, the peer would keep its end open, and ignore requests for the lane. The
+        // signal fails only once the link is closed.
+        let _ = self.signal(LaneSignal::TcpClosed { token: lane.token() }).await;
+        this.requested_at.lock().take();
+    }
+
+    /// Lets the sockets of the TCP lanes fall silent, as a firewall would.
+    #[cfg(test)]
+    pub(crate) fn silence_tcp_lanes(&self) {
+        self.tcp_lanes().for_each(|lane| lane.socket().silence());
     }
 
     /// Ends a lane as a fault would.

@@ -150,16 +150,7 @@ impl SideLaneStream {
 
     /// Reads the slot id from the header; `None` if the header is incomplete or invalid.
     pub(super) async fn read_header(&mut self) -> Option<u64> {
-        let mut header = [0; HEADER];
-        let mut filled = 0;
-        while filled < HEADER {
-            let Ok(Some(mut chunk)) = self.recv.read_chunk().await else { return None };
-            let part = chunk.split_to(chunk.len().min(HEADER - filled));
-            header[filled..filled + part.len()].copy_from_slice(&part);
-            filled += part.len();
-            self.recv.unread(chunk);
-        }
-        slot_of(header)
+        slot_of(self.recv.read_array().await?)
     }
 
     /// Returns `None` for a unidirectional stream.

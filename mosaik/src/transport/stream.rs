@@ -172,6 +172,20 @@ impl RecvStream {
         Ok(read.map(|_| chunk))
     }
 
+    /// Reads the next `N` bytes; `None` if the stream ends or fails before.
+    pub(super) async fn read_array<const N: usize>(&mut self) -> Option<[u8; N]> {
+        let mut array = [0; N];
+        let mut filled = 0;
+        while filled < N {
+            let mut chunk = self.read_chunk().await.ok()??;
+            let part = chunk.split_to(chunk.len().min(N - filled));
+            array[filled..filled + part.len()].copy_from_slice(&part);
+            filled += part.len();
+            self.unread(chunk);
+        }
+        Some(array)
+    }
+
     /// Reads exactly `length` bytes and the end of the stream. Allocates as the bytes arrive.
     pub(super) async fn read_all(&mut self, length: usize) -> Result<Bytes, MessageError> {
         let mut body = BytesMut::new();

@@ -110,6 +110,8 @@ attacks! {
     WastefulRecords = "wasteful-records",
     /// Subscribers that never read their TCP socket, and cause ever more to be sent on it.
     TcpNeverReads = "tcp-never-reads",
+    /// Subscribers that resume their TCP lane from its start and at wrong offsets, and report wrong counts.
+    TcpResumptions = "tcp-resumptions",
     /// Garbage on kept streams, and too many of them, on the control lane and on a TCP lane.
     KeptGarbage = "kept-garbage",
 }
@@ -222,6 +224,7 @@ impl Attack {
             | Self::TcpWrongDirection
             | Self::WastefulRecords
             | Self::TcpNeverReads
+            | Self::TcpResumptions
             | Self::KeptGarbage => Some(Carrier::Tcp),
             _ => None,
         }
@@ -267,6 +270,7 @@ impl Attack {
             Self::TlsGarbage => &[&["failed"]],
             Self::TcpSkippedStreams => &[&["protocol_violation", "stream_not_found"]],
             Self::TcpNeverReads => &[&["stream_not_found"]],
+            Self::TcpResumptions => &[&["failed"]],
             Self::KeptGarbage => &[&["protocol_violation"], &["no_capacity"]],
             // These are refused when they have gone on for long.
             Self::Crowd
@@ -338,6 +342,7 @@ impl Attack {
             Self::TcpWrongDirection => tcp::wrong_direction(aim).await,
             Self::WastefulRecords => tcp::wasteful_records(aim, number).await,
             Self::TcpNeverReads => tcp::never_reads(aim, number).await,
+            Self::TcpResumptions => tcp::resumptions(aim).await,
             Self::KeptGarbage => tcp::kept_garbage(aim).await,
         }
     }

@@ -229,13 +229,20 @@ impl Session {
     /// Asks for the lane with this ALPN, and returns its token.
     pub(super) async fn request_token(&mut self, lane: &[u8]) -> anyhow::Result<[u8; 16]> {
         let request = if lane == wire::BULK { wire::Signal::AskBulk } else { wire::Signal::AskLog };
-        write_message(&mut self.send, &request).await?;
+        self.signal(&request).await?;
 
-        match (timeout(PATIENCE, read_message(&mut self.recv)).await??, lane) {
-            (wire::Signal::BulkToken(token), wire::BULK)
-            | (wire::Signal::LogToken(token), wire::LOG) => Ok(token),
-            _ => bail!("not the lane's token"),
+        loop {
+            match (timeout(PATIENCE, read_message(&mut self.recv)).await??, lane) {
+                (wire::Signal::BulkToken(token), wire::BULK)
+                | (wire::Signal::LogToken(token), wire::LOG) => return Ok(token),
+                (wire::Signal::TcpReport { .. }, _) => {}
+                _ => bail!("not the lane's token"),
+            }
         }
+    }
+
+    pub(super) async fn signal(&mut self, signal: &wire::Signal) -> anyhow::Result<()> {
+        write_message(&mut self.send, signal).await
     }
 }
 

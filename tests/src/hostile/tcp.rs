@@ -26,7 +26,10 @@ use tokio_rustls::{
     },
 };
 
-use super::peer::{Attacker, Session};
+use super::{
+    peer::{Attacker, Session},
+    wire::{self, Signal},
+};
 
 /// The DER in front of an Ed25519 public key, and of a secret one (RFC 8410).
 const PUBLIC_PREFIX: &[u8] = b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00";
@@ -107,12 +110,23 @@ impl TcpLane {
         session: &mut Session,
         lane: &[u8],
     ) -> anyhow::Result<Self> {
-        let mut lane = Self::dial(attacker, lane, &session.request_token(lane).await?).await?;
-        lane.send(&parameters()).await?;
+        let token = session.request_token(lane).await?;
+        Self::open_with(attacker, session, lane, token).await
+    }
+
+    pub(super) async fn open_with(
+        attacker: &Attacker,
+        session: &mut Session,
+        lane: &[u8],
+        token: [u8; 16],
+    ) -> anyhow::Result<Self> {
+        let mut this = Self::dial(attacker, lane, &token).await?;
+        this.send(&parameters()).await?;
 
         // The node's first record confirms the token.
-        lane.reader.as_mut().context("the lane is new")?.read_u8().await?;
-        Ok(lane)
+        this.reader.as_mut().context("the lane is new")?.read_u8().await?;
+        session.signal(&Signal::TcpOpened { is_log: lane == wire::LOG, token }).await?;
+        Ok(this)
     }
 
     pub(super) async fn write(&mut self, bytes: &[u8]) -> anyhow::Result<()> {

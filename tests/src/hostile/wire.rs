@@ -21,7 +21,7 @@ pub(super) const HEARTBEAT: u8 = 6;
 pub(super) const GROUP: u8 = 8;
 pub(super) const KEPT_CALLS: u8 = 10;
 /// The capabilities of a node that keeps streams for calls, and has TCP lanes.
-pub(super) const KEPT_CALLS_AND_TCP_LANES: u64 = 8 | 16;
+pub(super) const KEPT_CALLS_AND_TCP_LANES: u64 = 8 | 32;
 
 pub(super) type Version = (u64, u64);
 
@@ -58,6 +58,9 @@ pub(super) enum Signal {
     BulkToken([u8; 16]),
     AskLog,
     LogToken([u8; 16]),
+    TcpOpened { is_log: bool, token: [u8; 16] },
+    TcpReport { token: [u8; 16], sent: u64, received: u64 },
+    TcpLost([u8; 16]),
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -3,6 +3,7 @@
 pub(in crate::streams) mod dated;
 mod eligibility;
 mod evolution;
+mod fallback;
 mod groups;
 mod hostile;
 mod killed;

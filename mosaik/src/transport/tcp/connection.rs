@@ -19,8 +19,9 @@ use web_transport_trait::Session;
 
 use super::{
     TcpRecvStream, TcpSendStream,
-    progress::TcpProgress,
-    records::{MAX_RECORD_BYTES, RecordBudget, RecordTransport, TlsSocket},
+    records::{MAX_RECORD_BYTES, RecordBudget, RecordTransport},
+    resumable::ResumableSocket,
+    socket::LaneSocket,
 };
 use crate::{
     system::tasks::Tasks,
@@ -45,6 +46,8 @@ const SPARE_STREAMS: u32 = 1024;
 const SPARE_BYTES: u64 = 16 << 20;
 /// The longest idle timeout, which qmux adds to instants.
 const MAX_IDLE_TIMEOUT: Duration = Duration::from_secs(86_400);
+/// A lane ends after this many idle timeouts of its link, so that it survives each outage that the link does.
+const IDLE_TIMEOUTS: u32 = 3;
 
 /// The settings and services that all connections of a node share.
 #[derive(Clone, Debug)]
@@ -61,9 +64,9 @@ pub(in crate::transport) struct TcpConnection(Arc<TcpConnectionState>);
 
 struct TcpConnectionState {
     session: qmux::Session,
-    /// The token of the dial, which names the connection in signals.
+    /// The token of the dial, which names the lane in signals and on later sockets.
     token: ConnectionTag,
-    progress: Arc<TcpProgress>,
+    socket: Arc<ResumableSocket>,
     budget: Arc<RecordBudget>,
     /// The open streams that the peer has opened, and their limit.
     accepted: AtomicU32,
@@ -73,7 +76,7 @@ struct TcpConnectionState {
 
 impl TcpConnection {
     pub(super) async fn dial(
-        socket: TlsSocket,
+        socket: LaneSocket,
         token: ConnectionTag,
         context: TcpContext,
     ) -> io::Result<Self> {
@@ -81,7 +84,7 @@ impl TcpConnection {
     }
 
     pub(super) async fn accept(
-        socket: TlsSocket,
+        socket: LaneSocket,
         token: ConnectionTag,
         context: TcpContext,
     ) -> io::Result<Self> {
@@ -89,7 +92,7 @@ impl TcpConnection {
     }
 
     async fn begin<F: Future<Output = Result<qmux::Session, Error>>>(
-        socket: TlsSocket,
+        socket: LaneSocket,
         token: ConnectionTag,
         context: TcpContext,
         handshake: impl FnOnce(RecordTransport, qmux::Config) -> F,
@@ -97,17 +100,19 @@ impl TcpConnection {
         let budget = Arc::new(RecordBudget::default());
         budget.limit.store(SPARE_BYTES, Relaxed);
         let idle_timeout = context.idle_timeout.min(MAX_IDLE_TIMEOUT);
-        let (progress, counts) = (Arc::<TcpProgress>::default(), context.counts.clone());
-        let records =
-            RecordTransport::new(socket, budget.clone(), progress.clone(), idle_timeout, counts);
+        let socket = Arc::new(ResumableSocket::new(socket, context.counts.clone()));
+        let records = RecordTransport::new(socket.clone(), budget.clone(), idle_timeout);
 
-        let session = handshake(records, config(idle_timeout)).await.map_err(io::Error::other)?;
+        let config = config(idle_timeout * IDLE_TIMEOUTS);
+        let session = handshake(records, config).await.map_err(io::Error::other)?;
+        socket.set_resumable(true);
+
         let accepted = AtomicU32::new(0);
         let max_accepted = AtomicU32::new(SPARE_STREAMS);
         Ok(Self(Arc::new(TcpConnectionState {
             session,
             token,
-            progress,
+            socket,
             budget,
             accepted,
             max_accepted,
@@ -189,6 +194,7 @@ impl TcpConnection {
 
     pub(in crate::transport) fn close(&self, reason: CloseReason) {
         self.0.session.close(reason.code(), reason.name());
+        self.0.socket.set_resumable(false);
     }
 
     /// Returns `None` while the connection is open.
@@ -200,8 +206,8 @@ impl TcpConnection {
         self.0.token
     }
 
-    pub(in crate::transport) fn progress(&self) -> &TcpProgress {
-        &self.0.progress
+    pub(in crate::transport) fn socket(&self) -> &ResumableSocket {
+        &self.0.socket
     }
 
     pub(super) fn tasks(&self) -> &Tasks {
@@ -230,7 +236,7 @@ fn config(idle_timeout: Duration) -> qmux::Config {
     config.max_record_size = MAX_RECORD_BYTES as u64;
     config.max_datagram_frame_size = 0;
 
-    // The cast is safe: it is a day at most.
+    // The cast is safe: it is a few days at most.
     config.max_idle_timeout = idle_timeout.as_millis() as u64;
     config.rtt_interval = Duration::ZERO;
     config.handshake_timeout = Duration::ZERO;
@@ -253,9 +259,7 @@ fn is_violation(error: &Error) -> bool {
 pub(super) fn reason_of(error: Error) -> CloseReason {
     match error {
         Error::ConnectionClosed { code, .. } => reason_of_code(code.into_inner()),
-        Error::IdleTimeout => CloseReason::TimedOut,
-        // The peer's process has ended, which QUIC would notice by its silence.
-        Error::Closed | Error::Io(_) => CloseReason::TimedOut,
+        Error::IdleTimeout | Error::Closed | Error::Io(_) => CloseReason::TimedOut,
         fault => {
             tracing::debug!(%fault, "a connection failed in QMux");
             CloseReason::Failed

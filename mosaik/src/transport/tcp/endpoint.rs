@@ -12,7 +12,7 @@ use std::{
 use iroh::SecretKey;
 use socket2::{Domain, Socket, Type};
 use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt, BufReader},
+    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::{TcpListener, TcpStream},
 };
 use tokio_rustls::{TlsAcceptor, TlsConnector, rustls::pki_types::ServerName};
@@ -20,7 +20,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, rustls::pki_types::ServerName};
 use super::{
     TcpConnection,
     connection::TcpContext,
-    records::TlsSocket,
+    socket::LaneSocket,
     tls::{TlsIdentity, peer_of},
 };
 use crate::{
@@ -109,7 +109,7 @@ impl TcpEndpoint {
         };
 
         let context = self.context.clone();
-        Ok(TcpHandshake { peer, side, token, socket: socket.into(), context })
+        Ok(TcpHandshake { peer, side, token, socket: LaneSocket::tcp(socket.into()), context })
     }
 
     /// Dials a lane and shows the token. The caller applies the timeout.
@@ -120,13 +120,25 @@ impl TcpEndpoint {
         side: SideLaneKind,
         token: ConnectionTag,
     ) -> io::Result<TcpConnection> {
+        let socket = self.connect_socket(address, peer, side, token).await?;
+        TcpConnection::dial(socket, token, self.context.clone()).await
+    }
+
+    /// The first step of [`Self::connect`], which also begins the resumption of an open lane.
+    pub(in crate::transport) async fn connect_socket(
+        &self,
+        address: SocketAddr,
+        peer: PeerId,
+        side: SideLaneKind,
+        token: ConnectionTag,
+    ) -> io::Result<LaneSocket> {
         let config = self.identity.client(peer, side).map_err(io::Error::other)?;
         let socket = buffered(TcpStream::connect(address).await?)?;
 
         let name = ServerName::from(address.ip());
         let mut socket = TlsConnector::from(Arc::new(config)).connect(name, socket).await?;
         socket.write_all(&token).await?;
-        TcpConnection::dial(socket.into(), token, self.context.clone()).await
+        Ok(LaneSocket::tcp(socket.into()))
     }
 }
 
@@ -135,13 +147,15 @@ pub(in crate::transport) struct TcpHandshake {
     pub(in crate::transport) peer: PeerId,
     pub(in crate::transport) side: SideLaneKind,
     pub(in crate::transport) token: ConnectionTag,
-    socket: TlsSocket,
+    pub(in crate::transport) socket: LaneSocket,
     context: TcpContext,
 }
 
 impl TcpHandshake {
     /// Begins QMux, which confirms the token to the dialler. The caller applies the timeout.
-    pub(in crate::transport) async fn confirm(self) -> io::Result<TcpConnection> {
+    pub(in crate::transport) async fn confirm(mut self) -> io::Result<TcpConnection> {
+        // With the dialler's first record at hand, this end opens whenever the dialler's does.
+        self.socket.io.fill_buf().await?;
         TcpConnection::accept(self.socket, self.token, self.context).await
     }
 }

@@ -1,4 +1,4 @@
-//! Carries the records of QMux over TLS: each is a length, and then frames.
+//! Carries the records of QMux over a socket: each is a length, and then frames.
 //!
 //! Qmux's own byte transport has a further task, two system calls for each record, and no limit on
 //! the memory that unread records take.
@@ -6,8 +6,8 @@
 use std::{
     collections::VecDeque,
     future::poll_fn,
-    io::{self, IoSlice},
-    pin::{Pin, pin},
+    io,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed},
@@ -18,16 +18,9 @@ use std::{
 
 use bytes::{Buf, Bytes};
 use qmux::{Error, transport};
-use tokio::{
-    io::{AsyncBufRead, AsyncWrite, BufReader},
-    net::TcpStream,
-};
-use tokio_rustls::TlsStream;
 
-use super::progress::TcpProgress;
-use crate::{system::tasks::timeout, transport::meter::TransportCounters, util::sync::Mutex};
-
-pub(super) type TlsSocket = TlsStream<BufReader<TcpStream>>;
+use super::{resumable::ResumableSocket, socket::WRITE_BYTES};
+use crate::system::tasks::timeout;
 
 /// The longest record, and the default of QMux. Its length fits a prefix of two bytes.
 pub(super) const MAX_RECORD_BYTES: usize = 16_382;
@@ -35,10 +28,6 @@ pub(super) const MAX_RECORD_BYTES: usize = 16_382;
 const FRAME_OVERHEAD: u64 = 128;
 /// The fewest bytes of a frame that carries data.
 const MIN_FRAME_BYTES: u64 = 4;
-/// Records are written together up to this many bytes, or until the next flush.
-const WRITE_BYTES: usize = 128 * 1024;
-/// The most slices of one write.
-const WRITE_SLICES: usize = 32;
 
 /// Tracks the memory that a peer makes qmux take.
 #[derive(Debug, Default)]
@@ -50,8 +39,6 @@ pub(super) struct RecordBudget {
     is_blocked: AtomicBool,
     /// The streams that have arrived since then. Qmux frees a refused one only when it writes the refusal.
     arrived_while_blocked: AtomicU32,
-    /// True once the writer has ended. Qmux would go on reading for as long as records arrive.
-    is_closed: AtomicBool,
 }
 
 impl RecordBudget {
@@ -97,37 +84,15 @@ pub(super) struct RecordTransport {
 impl RecordTransport {
     /// A write fails if the socket takes nothing for `write_timeout`.
     pub(super) fn new(
-        mut socket: TlsSocket,
+        socket: Arc<ResumableSocket>,
         budget: Arc<RecordBudget>,
-        progress: Arc<TcpProgress>,
         write_timeout: Duration,
-        counts: Arc<TransportCounters>,
     ) -> Self {
-        // With its default, rustls would split a batch of records into two system calls.
-        let buffer_limit = Some(2 * WRITE_BYTES);
-        match &mut socket {
-            TlsStream::Client(socket) => socket.get_mut().1.set_buffer_limit(buffer_limit),
-            TlsStream::Server(socket) => socket.get_mut().1.set_buffer_limit(buffer_limit),
-        }
+        let decoder = RecordDecoder::default();
+        let reader = RecordReader { socket: socket.clone(), decoder, budget: budget.clone() };
 
-        let socket = Arc::new(Mutex::new(socket));
-        let reader = RecordReader {
-            socket: socket.clone(),
-            decoder: RecordDecoder::default(),
-            budget: budget.clone(),
-            progress: progress.clone(),
-            counts: counts.clone(),
-        };
         let queue = VecDeque::new();
-        let writer = RecordWriter {
-            socket,
-            queue,
-            queued_bytes: 0,
-            write_timeout,
-            budget,
-            progress,
-            counts,
-        };
+        let writer = RecordWriter { socket, queue, queued_bytes: 0, write_timeout, budget };
         Self { reader, writer }
     }
 }
@@ -219,45 +184,21 @@ pub(in crate::transport) fn decode_all(bytes: &[u8], piece: usize) -> Result<Vec
 }
 
 pub(super) struct RecordReader {
-    socket: Arc<Mutex<TlsSocket>>,
+    socket: Arc<ResumableSocket>,
     decoder: RecordDecoder,
     budget: Arc<RecordBudget>,
-    progress: Arc<TcpProgress>,
-    counts: Arc<TransportCounters>,
-}
-
-impl RecordReader {
-    fn poll_record(&mut self, cx: &mut Context<'_>) -> Poll<Result<Vec<u8>, Error>> {
-        let mut socket = self.socket.lock();
-        loop {
-            let mut input = ready!(Pin::new(&mut *socket).poll_fill_buf(cx))?;
-            let available = input.len();
-            if available == 0 {
-                return Poll::Ready(Err(Error::Closed));
-            }
-
-            let record = self.decoder.decode(&mut input)?;
-            let taken = available - input.len();
-            Pin::new(&mut *socket).consume(taken);
-            self.counts.tcp_received(taken);
-            self.progress.on_received(taken);
-            if let Some(record) = record {
-                return Poll::Ready(Ok(record));
-            }
-        }
-    }
 }
 
 impl transport::Reader for RecordReader {
     async fn recv(&mut self) -> Result<Bytes, Error> {
-        if self.budget.is_closed.load(Relaxed) {
-            return Err(Error::Closed);
-        }
-        let progress = self.progress.clone();
-        let bytes = tokio::select! {
-            biased;
-            record = poll_fn(|cx| self.poll_record(cx)) => record?,
-            never = progress.detect_silence() => match never {},
+        let Self { socket, decoder, .. } = self;
+        let mut decode = |input: &mut &[u8]| decoder.decode(input).transpose();
+        let bytes = loop {
+            tokio::select! {
+                biased;
+                record = poll_fn(|cx| socket.poll_read(cx, &mut decode)) => break record??,
+                () = socket.progress.silence() => socket.drop_tcp(),
+            }
         };
 
         let cost = cost(&bytes);
@@ -271,47 +212,24 @@ impl transport::Reader for RecordReader {
 }
 
 pub(super) struct RecordWriter {
-    socket: Arc<Mutex<TlsSocket>>,
+    socket: Arc<ResumableSocket>,
     queue: VecDeque<Bytes>,
     queued_bytes: usize,
     write_timeout: Duration,
     budget: Arc<RecordBudget>,
-    progress: Arc<TcpProgress>,
-    counts: Arc<TransportCounters>,
 }
 
 impl Drop for RecordWriter {
     fn drop(&mut self) {
-        self.budget.is_closed.store(true, Relaxed);
+        // Qmux would go on reading for as long as records arrive.
+        self.socket.end();
     }
 }
 
 impl RecordWriter {
     /// Writes the start of the queue.
     fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut slices = [IoSlice::new(&[]); WRITE_SLICES];
-        for (slice, bytes) in slices.iter_mut().zip(&self.queue) {
-            *slice = IoSlice::new(bytes);
-        }
-        let slices = &slices[..self.queue.len().min(WRITE_SLICES)];
-
-        let mut written =
-            ready!(Pin::new(&mut *self.socket.lock()).poll_write_vectored(cx, slices))?;
-        if written == 0 {
-            return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
-        }
-        self.queued_bytes -= written;
-        self.counts.tcp_sent(written);
-        self.progress.on_sent(written);
-
-        while let Some(first) = self.queue.front_mut() {
-            if written < first.len() {
-                first.advance(written);
-                break;
-            }
-            written -= first.len();
-            self.queue.pop_front();
-        }
+        self.queued_bytes -= ready!(self.socket.poll_write(cx, &mut self.queue))?;
         Poll::Ready(Ok(()))
     }
 
@@ -355,12 +273,12 @@ impl transport::Writer for RecordWriter {
 
     async fn flush(&mut self) -> Result<(), Error> {
         self.write_queue().await?;
-        self.in_time(|writer, cx| Pin::new(&mut *writer.socket.lock()).poll_flush(cx)).await
+        self.in_time(|writer, cx| writer.socket.poll_flush(cx)).await
     }
 
     async fn close(&mut self) -> Result<(), Error> {
         self.write_queue().await?;
-        self.in_time(|writer, cx| Pin::new(&mut *writer.socket.lock()).poll_shutdown(cx)).await
+        self.in_time(|writer, cx| writer.socket.poll_shutdown(cx)).await
     }
 }
 

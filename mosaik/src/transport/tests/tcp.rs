@@ -1,5 +1,6 @@
 //! Side lanes over TCP: the choice of the carrier, and who gets in.
 
+use futures::future::join;
 use tokio::{
     io::AsyncReadExt,
     net::{TcpListener, TcpStream},
@@ -59,22 +60,22 @@ async fn closed_or_silent_port_falls_back_to_quic() {
     }
 }
 
-/// Passes one connection from `listener` to `target`, until `block` ends. Returns the sockets, which stay open.
-async fn forward_until(
+/// Passes one connection from `listener` to `target`, until `block` ends. The sockets stay open.
+async fn forward_until<T>(
     listener: &TcpListener,
     target: SocketAddr,
-    block: impl Future<Output = ()>,
-) -> [TcpStream; 2] {
+    block: impl Future<Output = T>,
+) -> (T, [TcpStream; 2]) {
     let mut block = std::pin::pin!(block);
     let (mut near, _) = tokio::select! {
         accepted = listener.accept() => accepted.unwrap(),
-        () = &mut block => panic!("the lane was not dialled over TCP"),
+        _ = &mut block => panic!("the lane was not dialled over TCP"),
     };
 
     let mut far = TcpStream::connect(target).await.unwrap();
     tokio::select! {
         _ = tokio::io::copy_bidirectional(&mut near, &mut far) => panic!("the lane has closed"),
-        () = block => [near, far],
+        output = block => (output, [near, far]),
     }
 }
 
@@ -95,52 +96,130 @@ async fn pair_behind_firewall() -> (Transport, Transport, Link, Link) {
     (a, b, there, back)
 }
 
-async fn both_ends_close(there: &Link, back: &Link) {
-    let closed = async {
-        while there.uses_tcp() || back.uses_tcp() {
+async fn until(what: &str, condition: impl Fn() -> bool) {
+    let holds = async {
+        while !condition() {
             sleep(Duration::from_millis(1)).await;
         }
     };
-    timeout(PATIENCE, closed).await.expect("both sides close the lane");
+    timeout(PATIENCE, holds).await.expect(what);
+}
+
+/// One stream on the bulk lane.
+struct BulkStream {
+    send: SendStream,
+    recv: RecvStream,
+    _slot: BulkSlot,
+}
+
+impl BulkStream {
+    async fn open(from: &Link, to: &Link) -> Self {
+        let mut slot = to.reserve_bulk();
+        let send = from.open_bulk(slot.id()).await.unwrap();
+        let recv = timeout(PATIENCE, slot.stream()).await.expect("the stream arrives").unwrap();
+        Self { send, recv, _slot: slot }
+    }
+
+    /// Sends a series of numbers, and checks that it arrives.
+    async fn transfer(&mut self, count: u32) {
+        let sent = Bytes::from_iter((0..count).flat_map(u32::to_be_bytes));
+        let sending = async { self.send.write_all_chunks(&mut [sent.clone()]).await.unwrap() };
+        let receiving = async {
+            let mut arrived = Vec::new();
+            while arrived.len() < sent.len() {
+                arrived.extend_from_slice(&self.recv.read_chunk().await.unwrap().unwrap());
+            }
+            assert!(arrived == sent);
+        };
+        timeout(PATIENCE, join(sending, receiving)).await.expect("the numbers arrive");
+    }
 }
 
 #[tokio::test]
-async fn open_lane_that_falls_silent_moves_to_quic() {
+async fn streams_of_a_lane_that_falls_silent_go_on_over_quic() {
     for dialler_sends in [true, false] {
         let (a, b, there, back) = pair_behind_firewall().await;
         let (from, to) = if dialler_sends { (&there, &back) } else { (&back, &there) };
 
         let firewall = TcpListener::bind(address(&b)).await.unwrap();
         let behind = listen_elsewhere(&b, &parts(2, 1, "test").secret_key);
-        let _sockets = forward_until(&firewall, behind, bulk(from, to, 3)).await;
+        let (mut open, _sockets) =
+            forward_until(&firewall, behind, BulkStream::open(from, to)).await;
         assert!(there.uses_tcp() && back.uses_tcp());
 
-        let mut slot = to.reserve_bulk();
-        let _lost = from.open_bulk(slot.id()).await.unwrap();
-        both_ends_close(&there, &back).await;
-        assert!(timeout(PATIENCE, slot.stream()).await.expect("the slot stops waiting").is_err());
-
-        bulk(from, to, 300).await;
-        assert!(there.has_lane(SideLaneKind::Bulk) && !there.uses_tcp());
+        // More than the replay buffer holds.
+        let (_opened_in_silence, ()) =
+            join(BulkStream::open(from, to), open.transfer(3_000_000)).await;
+        assert!(!there.uses_tcp() && !back.uses_tcp());
         tokio::join!(a.close(), b.close());
     }
 }
 
 #[tokio::test]
-async fn lane_that_only_the_dialler_sees_end_closes_on_both_sides_and_counts() {
-    let (a, b, there, back) = pair_behind_firewall().await;
-    let firewall = TcpListener::bind(address(&b)).await.unwrap();
-    let behind = listen_elsewhere(&b, &parts(2, 1, "test").secret_key);
+async fn lane_that_only_one_end_sees_reset_goes_on_over_quic() {
+    for reset_end in 0..2 {
+        let (a, b, there, back) = pair_behind_firewall().await;
+        let firewall = TcpListener::bind(address(&b)).await.unwrap();
+        let behind = listen_elsewhere(&b, &parts(2, 1, "test").secret_key);
+        let (mut open, sockets) =
+            forward_until(&firewall, behind, BulkStream::open(&back, &there)).await;
 
-    let [near, _far] = forward_until(&firewall, behind, bulk(&there, &back, 3)).await;
-    assert!(there.uses_tcp());
+        let mut sockets = Vec::from(sockets);
+        drop(sockets.remove(reset_end));
+        until("both ends give up TCP", || !there.uses_tcp() && !back.uses_tcp()).await;
 
-    drop(near);
-    both_ends_close(&there, &back).await;
-    let history = *there.0.side(SideLaneKind::Bulk).tcp_history.lock();
-    assert!(matches!(history, fallback::TcpHistory::Silent(_)), "{history:?}");
+        open.transfer(1000).await;
+        tokio::join!(a.close(), b.close());
+    }
+}
+
+#[tokio::test]
+async fn lanes_move_to_quic_together_and_return_to_tcp() {
+    let (a, b, there, back) = pair_over([Tcp; 2]).await;
+    let mut streams =
+        [BulkStream::open(&there, &back).await, BulkStream::open(&back, &there).await];
+    let [forth, hither] = &mut streams;
+
+    // The log lane carries nothing, so it moves only because the bulk lane does.
+    there.lane(SideLaneKind::Log).await.unwrap();
+    there.tcp_lanes().next().unwrap().socket().silence();
+    let transfers = async {
+        for uses_tcp in [false, true] {
+            while [there.uses_tcp(), back.uses_tcp()] != [uses_tcp; 2] {
+                join(forth.transfer(10_000), hither.transfer(10_000)).await;
+            }
+        }
+        join(forth.transfer(10_000), hither.transfer(10_000)).await;
+    };
+    timeout(PATIENCE, transfers).await.expect("the lane moves to QUIC and back");
+    tokio::join!(a.close(), b.close());
+}
+
+#[tokio::test]
+async fn lane_that_closes_without_a_socket_closes_at_both_ends_and_fails_its_slots() {
+    let (a, b, there, back) = pair_over([Tcp; 2]).await;
+    bulk(&there, &back, 1).await;
+
+    let mut slot = back.reserve_bulk();
+    there.silence_tcp_lanes();
+    let _lost = there.open_bulk(slot.id()).await.unwrap();
+    there.break_lane(SideLaneKind::Bulk);
+    assert!(timeout(PATIENCE, slot.stream()).await.expect("the slot stops waiting").is_err());
 
     bulk(&back, &there, 3).await;
+    tokio::join!(a.close(), b.close());
+}
+
+#[tokio::test]
+async fn acceptor_sends_nothing_on_a_lane_that_the_dialler_has_given_up() {
+    let (a, b, there, back) = pair_over([Tcp; 2]).await;
+    let side = SideLaneKind::Bulk;
+    let token = back.0.tokens.issue(side, &back.0);
+    let given_up = endpoint(&a).connect(address(&b), b.id(), side, token).await.unwrap();
+    until("the lane opens at the acceptor", || back.uses_tcp()).await;
+
+    let give_up = async { given_up.socket().end() };
+    timeout(PATIENCE, join(bulk(&back, &there, 3), give_up)).await.expect("a new lane opens");
     tokio::join!(a.close(), b.close());
 }
 
@@ -152,9 +231,7 @@ async fn lane_that_both_sides_have_wanted_comes_back_over_tcp() {
         assert!(there.uses_tcp());
 
         back.break_lane(SideLaneKind::Bulk);
-        while there.has_lane(SideLaneKind::Bulk) {
-            sleep(Duration::from_millis(1)).await;
-        }
+        until("the lane closes", || !there.has_lane(SideLaneKind::Bulk)).await;
     }
     tokio::join!(a.close(), b.close());
 }
@@ -177,6 +254,25 @@ async fn lane_needs_the_keys_of_both_nodes_and_the_token() {
     let token = token();
     assert!(is_admitted(&a, &b, token).await);
     assert!(!is_admitted(&a, &b, token).await, "a used token");
+    tokio::join!(a.close(), b.close(), other.close());
+}
+
+#[tokio::test]
+async fn only_the_peer_of_a_lane_resumes_it() {
+    let (a, b, there, back) = pair_over([Tcp; 2]).await;
+    let other = node_over(Tcp, parts(3, 1, "test")).await;
+    let to = b.addr().borrow().clone();
+    let _admitted = other.connect(to).await.unwrap();
+
+    bulk(&there, &back, 1).await;
+    let lane = there.tcp_lanes().next().unwrap();
+    for (from, token, is_resumed) in
+        [(&other, lane.token(), false), (&a, [7; 16], false), (&a, lane.token(), true)]
+    {
+        let dial = endpoint(from).connect_socket(address(&b), b.id(), SideLaneKind::Bulk, token);
+        let resumed = timeout(PATIENCE, lane.socket().resume(dial.await.unwrap())).await.unwrap();
+        assert_eq!(resumed.is_ok(), is_resumed);
+    }
     tokio::join!(a.close(), b.close(), other.close());
 }
 

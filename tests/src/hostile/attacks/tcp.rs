@@ -20,7 +20,7 @@ use crate::hostile::{
         BIDIRECTIONAL, RECORD_BYTES, TcpLane, UNIDIRECTIONAL, connect, integer, parameters,
         stream_frame, with_length,
     },
-    wire::{self, Answer, Asked},
+    wire::{self, Answer, Asked, Signal},
 };
 
 /// The time for the node to react, after which an attacker begins again.
@@ -198,6 +198,32 @@ pub(super) async fn never_reads(aim: &Aim<'_>, number: usize) -> u64 {
             sleep(pause).await;
         }
         Ok(())
+    })
+    .await
+}
+
+/// Acknowledges nothing, so the node keeps all that it has sent, and writes it again to each new socket.
+pub(super) async fn resumptions(aim: &Aim<'_>) -> u64 {
+    admitted(aim, &[], async |attacker, mut session, _| {
+        let token = session.request_token(wire::BULK).await?;
+        let _first = TcpLane::open_with(attacker, &mut session, wire::BULK, token).await?.drained();
+        let mut held = Vec::new();
+        for slot in 0..20 {
+            held.push(subscribe(aim, &session, slot).await?);
+        }
+
+        loop {
+            for offset in [u64::MAX, 1 << 40, 0] {
+                let start = [&token[..], &offset.to_be_bytes()].concat();
+                let lane = TcpLane::dial(attacker, wire::BULK, &start).await?;
+                let _ = timeout(REACTION, lane.closed()).await;
+            }
+
+            session
+                .signal(&Signal::TcpReport { token, sent: u64::MAX, received: u64::MAX })
+                .await?;
+            session.signal(&Signal::TcpLost(token)).await?;
+        }
     })
     .await
 }
