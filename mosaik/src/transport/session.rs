@@ -228,8 +228,13 @@ impl ControlSession {
         }
 
         // Whatever ended it: a link without its signals or streams is of no use.
-        link.close(CloseReason::UnexpectedClose);
+        if !link.is_closed() {
+            link.close(CloseReason::UnexpectedClose);
+        }
+        // The side lanes end for the link's reason, which may be the peer's.
         let reason = link.closed().await;
+        link.close(reason);
+
         transport.0.peers.lock().unregister(&link.peer(), link.tag());
         let _ = transport.0.events.send(LinkEvent::Down { peer: link.peer(), reason });
     }
