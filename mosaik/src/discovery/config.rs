@@ -55,7 +55,7 @@ pub struct Config {
     /// Default 0.5.
     pub announce_jitter: f32,
     /// The time that a departing node waits for peers to acknowledge its departure. For a distant
-    /// connected peer it extends to eight round trips, and a second more with a TCP lane, at most 5 s.
+    /// connected peer it extends to eight round trips, and a second more with TCP lanes, at most 5 s.
     /// Default 500 ms.
     pub graceful_departure_window: Duration,
     /// Enables discovery of this user's nodes on this machine through a directory. Default true.

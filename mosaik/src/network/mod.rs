@@ -254,7 +254,7 @@ impl Network {
     /// Every item whose `send` has returned reaches the connected consumers, even if they read it
     /// later: their nodes buffer up to 32 MiB for each consumer. Delivery to a consumer is
     /// abandoned if its node is unresponsive for 500 ms (`graceful_departure_window`; eight round
-    /// trips, and a second more with a TCP lane, if that is longer).
+    /// trips, and a second more with TCP lanes, if that is longer).
     ///
     /// Cancel safe: if the future is dropped, the shutdown continues in the background.
     pub async fn shutdown(self) {

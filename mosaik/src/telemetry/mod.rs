@@ -123,6 +123,8 @@ metrics! {
         "Connections opened to or from peers";
     CONNECTIONS_REFUSED: Counter "mosaik.network.connections.refused" Count Reason
         "Incoming connections refused, or closed for invalid data. Refusals with the reason `duplicate` are harmless";
+    TCP_FALLBACKS: Counter "mosaik.network.tcp.fallbacks" Count Network
+        "Lanes that moved from TCP to QUIC, counted by the node that has dialled";
     STREAMS_REFUSED: Counter "mosaik.network.streams.refused" Count Reason
         "QUIC streams refused on accepted connections";
     EGRESS_BYTES: Counter "mosaik.network.egress.bytes" Bytes Network

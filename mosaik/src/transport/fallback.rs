@@ -17,7 +17,7 @@ use super::{
     hello::{ConnectionTag, LaneSignal},
     link::Link,
     side::OPEN_TIMEOUT,
-    tcp::{LaneCarrier, LaneSocket, SocketStatus, TcpConnection, TcpReport},
+    tcp::{LaneCarrier, LaneSocket, REPORT_AFTER, SocketStatus, TcpConnection, TcpReport},
 };
 use crate::util::backoff::Backoff;
 
@@ -30,6 +30,11 @@ const SILENCE_TIMEOUT: Duration = Duration::from_millis(350);
 const ROUND_TRIPS: u32 = 3;
 /// The longest pause of a lane that moves to QUIC, beside its round trips.
 pub(super) const FALLBACK_TIME: Duration = Duration::from_secs(1);
+// A part of a record may arrive in the first `SILENCE_TIMEOUT`, so detection takes two at most.
+const _: () = assert!(
+    TCP_TIMEOUT.as_millis() < FALLBACK_TIME.as_millis()
+        && REPORT_AFTER.as_millis() + 2 * SILENCE_TIMEOUT.as_millis() < FALLBACK_TIME.as_millis()
+);
 
 /// The pauses before the dials over TCP of a lane that has moved to QUIC. They grow, because a path that
 /// lets only handshakes through stalls the lane each time.
@@ -44,7 +49,7 @@ pub(super) enum TcpDial {
     Open(TcpConnection),
     /// TCP was not tried, so the token is unspent.
     Skipped,
-    /// The token may be spent, so the peer has been asked for one again.
+    /// The token is given up, and the peer has been asked for another.
     Failed,
 }
 
@@ -68,11 +73,11 @@ pub(super) async fn dial_tcp(
             transport.0.counts.opened();
             return TcpDial::Open(connection);
         }
-        Ok(Err(error)) => format!("{address}: {error}"),
-        Err(_) => format!("{address} has not responded"),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => "no response".into(),
     };
     has_failed.store(true, Relaxed);
-    log_fallback(link, &cause);
+    record_fallback(transport, link, &cause);
 
     // The peer may have opened its end, and then ignores a request. Signals fail only once the link is closed.
     let _ = link.signal(LaneSignal::TcpClosed { token }).await;
@@ -147,7 +152,11 @@ impl SocketDialler<'_> {
                 }
                 SocketStatus::Lost(LaneCarrier::Tcp) => {
                     self.resume_over_quic().await;
-                    log_fallback(self.link, "its connection was reset or fell silent");
+                    record_fallback(
+                        self.transport,
+                        self.link,
+                        "the connection was reset or fell silent",
+                    );
                 }
                 SocketStatus::Open(LaneCarrier::Quic) => tokio::select! {
                     _ = status.changed() => {}
@@ -226,6 +235,7 @@ pub(super) async fn on_lost(link: &Link, token: ConnectionTag) {
 
 /// Handles [`LaneSignal::TcpClosed`].
 pub(super) fn on_closed(link: &Link, token: ConnectionTag) {
+    link.0.tokens.revoke(&token);
     if let Some(lane) = link.tcp_lane_of(token) {
         lane.close(CloseReason::Timeout);
     }
@@ -235,7 +245,10 @@ fn with_round_trips(time: Duration, link: &Link) -> Duration {
     time + link.rtt().unwrap_or_default() * ROUND_TRIPS
 }
 
-fn log_fallback(link: &Link, cause: &str) {
+fn record_fallback(transport: &Transport, link: &Link, cause: &str) {
+    transport.0.counts.tcp_fell_back();
+
     let peer = link.peer().fmt_short();
-    tracing::warn!(%peer, cause, "a peer is not reached over TCP, so a lane uses QUIC; open that port for TCP too");
+    let address = link.0.connection.direct_address().map(tracing::field::display);
+    tracing::warn!(%peer, address, cause, "a peer is not reached over TCP, so a lane uses QUIC; open that port for TCP too");
 }

@@ -83,7 +83,7 @@ pub(crate) enum Capability {
     StreamCredit = 4,
     /// The node serves `StreamKind::KeptCalls`.
     KeptCalls = 8,
-    /// The node accepts side lanes over TCP, on the numbers of its UDP ports. Bit 16 is reserved.
+    /// The node accepts side lanes over TCP, on the numbers of its UDP ports. The value 16 is reserved.
     TcpLanes = 32,
 }
 

@@ -17,6 +17,7 @@ pub(super) struct TransportCounters {
     /// The bytes of TCP lanes, before encryption.
     tcp_sent: AtomicU64,
     tcp_received: AtomicU64,
+    tcp_fallbacks: AtomicU64,
 }
 
 impl TransportCounters {
@@ -36,6 +37,14 @@ impl TransportCounters {
 
     pub(super) fn tcp_received(&self, bytes: usize) {
         self.tcp_received.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+
+    pub(super) fn tcp_fell_back(&self) {
+        self.tcp_fallbacks.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn tcp_fallbacks(&self) -> u64 {
+        self.tcp_fallbacks.load(Ordering::Relaxed)
     }
 
     /// A stream of an admitted peer was refused.
@@ -66,6 +75,7 @@ impl Metered for TransportMeter {
     fn sample(&self, sample: &mut Sample) {
         let opened = self.counts.opened.load(Ordering::Relaxed);
         sample.add(&telemetry::CONNECTIONS_OPENED, opened);
+        sample.add(&telemetry::TCP_FALLBACKS, self.counts.tcp_fallbacks());
         self.counts.refused.sample(sample, &telemetry::CONNECTIONS_REFUSED, None);
         self.counts.streams_refused.sample(sample, &telemetry::STREAMS_REFUSED, None);
 

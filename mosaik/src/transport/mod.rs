@@ -370,8 +370,10 @@ impl Transport {
     /// have to move to QUIC.
     pub(crate) fn departure_window(&self, window: Duration) -> Duration {
         let needed = |link: &Link| {
-            let fallback =
-                link.tcp_lanes().next().map_or(Duration::ZERO, |_| fallback::FALLBACK_TIME);
+            let fallback = match link.supports(Capability::TcpLanes) {
+                true => fallback::FALLBACK_TIME,
+                false => Duration::ZERO,
+            };
             fallback + link.rtt().unwrap_or_default() * DEPARTURE_ROUND_TRIPS
         };
         let longest = self.links().iter().map(needed).max().unwrap_or_default();

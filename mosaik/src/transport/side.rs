@@ -1,7 +1,8 @@
 //! A side lane of a link: opened on first use, and reopened after a failure.
 //!
 //! It is dialled by the side that dialled the control connection, with a token that the other
-//! side gave out on the control connection: used once, bound to lane, peer and connection.
+//! side gave out on the control connection: it opens one lane, and is bound to lane, peer
+//! and connection.
 
 use std::{sync::atomic::AtomicBool, time::Duration};
 
@@ -128,6 +129,10 @@ impl SideLane {
     /// Accepts the peer's streams until the lane closes.
     async fn serve(&self, transport: &Transport, link: &Link, connection: LaneConnection) {
         self.open(&connection);
+        if link.is_closed() {
+            // The link has closed its lanes during this one's handshake.
+            return self.close(link.closed().await);
+        }
         let counts = &transport.0.counts;
 
         let mut headers = FuturesUnordered::new();
@@ -307,7 +312,10 @@ impl Link {
                 match fallback::dial_tcp(transport, self, side, token).await {
                     TcpDial::Open(connection) => Some(LaneConnection::Tcp(connection)),
                     TcpDial::Skipped => dial_quic(transport, addr.clone(), side, token).await,
-                    TcpDial::Failed => None,
+                    TcpDial::Failed => {
+                        spent = Some(token);
+                        None
+                    }
                 }
             });
             if let Ok(Some(connection)) = timeout(OPEN_TIMEOUT, dial).await {

@@ -1,4 +1,4 @@
-//! Single-use tokens that admit side lanes. Each is issued on a control connection and bound to the
+//! Tokens that each open one side lane. Each is issued on a control connection and bound to the
 //! lane, the peer and that connection.
 
 use std::{
@@ -48,6 +48,11 @@ impl Tokens {
                 fresh
             }
         }
+    }
+
+    /// Withdraws a token whose dial has timed out, so that it opens no lane if it arrives late.
+    pub(super) fn revoke(&self, token: &ConnectionTag) {
+        self.given.lock().remove(token);
     }
 
     /// Consumes a token. Returns its link if the lane and the peer match and the link is up.

@@ -293,8 +293,8 @@ impl Attack {
             Self::TcpStreamFlood | Self::TcpSkippedStreams | Self::WastefulRecords => {
                 Duration::from_secs(4)
             }
-            // A write to a full socket times out after five seconds.
-            Self::TcpNeverReads => Duration::from_secs(8),
+            // A write to a full socket times out after ten seconds.
+            Self::TcpNeverReads => Duration::from_secs(13),
             _ => Duration::ZERO,
         }
     }

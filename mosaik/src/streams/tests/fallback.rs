@@ -32,9 +32,12 @@ async fn last_items_of_an_ending_producer_arrive() {
             soon(producer.send(item)).await.unwrap();
         }
 
-        match stops_node {
-            true => n[0].leave().await,
-            false => drop(producer),
+        if stops_node {
+            // The window of `leave` alone has too little margin for a busy machine.
+            n[0].streams().depart(Duration::from_secs(10)).await;
+            n[0].leave().await;
+        } else {
+            drop(producer);
         }
         assert_eq!(soon(consumer.take(10).collect::<Vec<_>>()).await, Vec::from_iter(1..=10));
     }

@@ -46,8 +46,9 @@ const SPARE_STREAMS: u32 = 1024;
 const SPARE_BYTES: u64 = 16 << 20;
 /// The longest idle timeout, which qmux adds to instants.
 const MAX_IDLE_TIMEOUT: Duration = Duration::from_secs(86_400);
-/// A lane ends after this many idle timeouts of its link, so that it survives each outage that the link does.
-const IDLE_TIMEOUTS: u32 = 3;
+/// A silent or blocked lane ends after this many idle timeouts of its link. So it has time to resume after
+/// an outage that the link has survived.
+const IDLE_TIMEOUTS: u32 = 2;
 
 /// The settings and services that all connections of a node share.
 #[derive(Clone, Debug)]
@@ -99,12 +100,11 @@ impl TcpConnection {
     ) -> io::Result<Self> {
         let budget = Arc::new(RecordBudget::default());
         budget.limit.store(SPARE_BYTES, Relaxed);
-        let idle_timeout = context.idle_timeout.min(MAX_IDLE_TIMEOUT);
+        let idle_timeout = context.idle_timeout.min(MAX_IDLE_TIMEOUT) * IDLE_TIMEOUTS;
         let socket = Arc::new(ResumableSocket::new(socket, context.counts.clone()));
         let records = RecordTransport::new(socket.clone(), budget.clone(), idle_timeout);
 
-        let config = config(idle_timeout * IDLE_TIMEOUTS);
-        let session = handshake(records, config).await.map_err(io::Error::other)?;
+        let session = handshake(records, config(idle_timeout)).await.map_err(io::Error::other)?;
         socket.set_resumable(true);
 
         let accepted = AtomicU32::new(0);
@@ -236,7 +236,7 @@ fn config(idle_timeout: Duration) -> qmux::Config {
     config.max_record_size = MAX_RECORD_BYTES as u64;
     config.max_datagram_frame_size = 0;
 
-    // The cast is safe: it is a few days at most.
+    // The cast is safe: it is two days at most.
     config.max_idle_timeout = idle_timeout.as_millis() as u64;
     config.rtt_interval = Duration::ZERO;
     config.handshake_timeout = Duration::ZERO;

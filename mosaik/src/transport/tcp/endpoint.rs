@@ -100,6 +100,8 @@ impl TcpEndpoint {
         let mut socket = self.acceptor.accept(buffered(socket)?).await?;
         let mut token = ConnectionTag::default();
         socket.read_exact(&mut token).await?;
+        // With the dialler's first record at hand, a lane opens here at once, and whenever it opens there.
+        socket.fill_buf().await?;
 
         let (_, session) = socket.get_ref();
         let peer = session.peer_certificates().and_then(|keys| peer_of(keys.first()?));
@@ -153,9 +155,7 @@ pub(in crate::transport) struct TcpHandshake {
 
 impl TcpHandshake {
     /// Begins QMux, which confirms the token to the dialler. The caller applies the timeout.
-    pub(in crate::transport) async fn confirm(mut self) -> io::Result<TcpConnection> {
-        // With the dialler's first record at hand, this end opens whenever the dialler's does.
-        self.socket.io.fill_buf().await?;
+    pub(in crate::transport) async fn confirm(self) -> io::Result<TcpConnection> {
         TcpConnection::accept(self.socket, self.token, self.context).await
     }
 }

@@ -19,7 +19,7 @@ pub(super) use self::records::decode_all;
 pub(super) use self::{
     connection::TcpConnection,
     endpoint::TcpEndpoint,
-    progress::TcpReport,
+    progress::{REPORT_AFTER, TcpReport},
     resumable::SocketStatus,
     socket::{LaneCarrier, LaneSocket},
     stream::{TcpRecvStream, TcpSendStream},

@@ -18,7 +18,7 @@ use tokio::{
 use super::replay::CHUNK_OVERHEAD;
 
 /// A report is due this long after a count has changed.
-const REPORT_AFTER: Duration = Duration::from_millis(150);
+pub(in crate::transport) const REPORT_AFTER: Duration = Duration::from_millis(150);
 /// A report is due at once if it frees this much of the peer's replay buffer.
 const REPORT_BYTES: usize = 1 << 20;
 

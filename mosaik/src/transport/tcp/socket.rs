@@ -30,12 +30,15 @@ pub(in crate::transport) enum LaneCarrier {
     Quic,
 }
 
-pub(super) trait SocketIo: AsyncBufRead + AsyncWrite + Send {}
+pub(in crate::transport) trait SocketIo:
+    AsyncBufRead + AsyncWrite + Send
+{
+}
 impl<T: AsyncBufRead + AsyncWrite + Send> SocketIo for T {}
 
 pub(in crate::transport) struct LaneSocket {
     pub(super) carrier: LaneCarrier,
-    pub(super) io: Pin<Box<dyn SocketIo>>,
+    pub(in crate::transport) io: Pin<Box<dyn SocketIo>>,
 }
 
 impl LaneSocket {
@@ -58,7 +61,8 @@ impl LaneSocket {
         let window_bytes = Some(2 * u64::from(SIDE_WINDOW));
         connection.allow(FlowLimits { window_bytes, ..FlowLimits::UNADMITTED });
 
-        let socket = QuicSocket { send, recv, arrived: Bytes::new(), _connection: connection };
+        let (arrived, unsent) = (Bytes::new(), Bytes::new());
+        let socket = QuicSocket { send, recv, arrived, unsent, _connection: connection };
         Self { carrier: LaneCarrier::Quic, io: Box::pin(socket) }
     }
 
@@ -85,6 +89,8 @@ struct QuicSocket {
     send: SendStream,
     recv: RecvStream,
     arrived: Bytes,
+    /// The rest of the last write. QUIC takes all of it in the end, so no copy is held for a part alone.
+    unsent: Bytes,
     _connection: Connection,
 }
 
@@ -131,15 +137,25 @@ impl AsyncWrite for QuicSocket {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let joined = Vec::from_iter(slices.iter().map(|slice| &**slice)).concat();
-        self.send.poll_write_chunks(cx, &mut &mut [joined.into()][..]).map_err(io::Error::other)
+        ready!(self.as_mut().poll_flush(cx))?;
+        self.unsent = Vec::from_iter(slices.iter().map(|slice| &**slice)).concat().into();
+        Poll::Ready(Ok(self.unsent.len()))
     }
 
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let Self { send, unsent, .. } = self.get_mut();
+        while !unsent.is_empty() {
+            let mut rest = std::slice::from_mut(unsent);
+            ready!(send.poll_write_chunks(cx, &mut rest)).map_err(io::Error::other)?;
+            if rest.is_empty() {
+                *unsent = Bytes::new();
+            }
+        }
         Poll::Ready(Ok(()))
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.as_mut().poll_flush(cx))?;
         self.send.finish();
         Poll::Ready(Ok(()))
     }

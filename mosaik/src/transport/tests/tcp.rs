@@ -2,13 +2,17 @@
 
 use futures::future::join;
 use tokio::{
-    io::AsyncReadExt,
+    io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpListener, TcpStream},
 };
 
 use super::{
     Carrier::{Quic, Tcp},
     *,
+};
+use crate::transport::{
+    hello::{ConnectionTag, LaneSignal},
+    tcp::LaneSocket,
 };
 
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -56,6 +60,7 @@ async fn closed_or_silent_port_falls_back_to_quic() {
 
         bulk(&there, &back, 300).await;
         assert!(there.has_lane(SideLaneKind::Bulk) && !there.uses_tcp());
+        assert_eq!(a.0.counts.tcp_fallbacks(), 1);
         tokio::join!(a.close(), b.close());
     }
 }
@@ -184,8 +189,9 @@ async fn lanes_move_to_quic_together_and_return_to_tcp() {
     there.lane(SideLaneKind::Log).await.unwrap();
     there.tcp_lanes().next().unwrap().socket().silence();
     let transfers = async {
-        for uses_tcp in [false, true] {
-            while [there.uses_tcp(), back.uses_tcp()] != [uses_tcp; 2] {
+        let lanes = || there.tcp_lanes().chain(back.tcp_lanes());
+        for on_tcp in [0, 4] {
+            while lanes().filter(|lane| lane.socket().uses_tcp()).count() != on_tcp {
                 join(forth.transfer(10_000), hither.transfer(10_000)).await;
             }
         }
@@ -208,6 +214,18 @@ async fn lane_that_closes_without_a_socket_closes_at_both_ends_and_fails_its_slo
 
     bulk(&back, &there, 3).await;
     tokio::join!(a.close(), b.close());
+}
+
+#[tokio::test]
+async fn streams_of_a_silent_lane_end_for_the_reason_of_the_link() {
+    let (a, b, there, back) = pair_over([Tcp; 2]).await;
+    let mut open = BulkStream::open(&there, &back).await;
+
+    there.silence_tcp_lanes();
+    a.close().await;
+    let end = timeout(PATIENCE, open.recv.read_chunk()).await.expect("the stream ends");
+    assert_eq!(end, Err(StreamError::Lost(CloseReason::GracefulShutdown)));
+    b.close().await;
 }
 
 #[tokio::test]
@@ -253,27 +271,95 @@ async fn lane_needs_the_keys_of_both_nodes_and_the_token() {
 
     let token = token();
     assert!(is_admitted(&a, &b, token).await);
+    until("the lane closes", || !back.has_lane(side)).await;
     assert!(!is_admitted(&a, &b, token).await, "a used token");
     tokio::join!(a.close(), b.close(), other.close());
 }
 
-#[tokio::test]
-async fn only_the_peer_of_a_lane_resumes_it() {
-    let (a, b, there, back) = pair_over([Tcp; 2]).await;
-    let other = node_over(Tcp, parts(3, 1, "test")).await;
-    let to = b.addr().borrow().clone();
-    let _admitted = other.connect(to).await.unwrap();
+/// Returns true if `to` goes on with its bulk lane over a socket that shows this token and offset.
+async fn resumes(
+    carrier: Carrier,
+    [from, to]: [&Transport; 2],
+    token: ConnectionTag,
+    offset: u64,
+) -> bool {
+    let side = SideLaneKind::Bulk;
+    let mut socket = match carrier {
+        Tcp => endpoint(from).connect_socket(address(to), to.id(), side, token).await.unwrap(),
+        Quic => {
+            let to = to.addr().borrow().clone();
+            let connection = from.dial_lane(to, LaneKind::Side(side)).await.unwrap();
+            let (mut send, recv) = connection.open_bi().await.unwrap();
+            send.write_all_chunks(&mut [Bytes::copy_from_slice(&token)]).await.unwrap();
+            LaneSocket::quic(connection, send, recv)
+        }
+    };
 
-    bulk(&there, &back, 1).await;
-    let lane = there.tcp_lanes().next().unwrap();
-    for (from, token, is_resumed) in
-        [(&other, lane.token(), false), (&a, [7; 16], false), (&a, lane.token(), true)]
-    {
-        let dial = endpoint(from).connect_socket(address(&b), b.id(), SideLaneKind::Bulk, token);
-        let resumed = timeout(PATIENCE, lane.socket().resume(dial.await.unwrap())).await.unwrap();
-        assert_eq!(resumed.is_ok(), is_resumed);
+    let exchange = async {
+        socket.io.write_u64(offset).await?;
+        socket.io.flush().await?;
+        socket.io.read_u64().await
+    };
+    timeout(PATIENCE, exchange).await.expect("the node responds").is_ok()
+}
+
+#[tokio::test]
+async fn resumption_needs_the_peer_the_token_and_a_written_offset() {
+    for carrier in [Tcp, Quic] {
+        let (a, b, _there, back) = pair_over([Tcp; 2]).await;
+        let other = node_over(Tcp, parts(3, 1, "test")).await;
+        let to = b.addr().borrow().clone();
+        let _admitted = other.connect(to).await.unwrap();
+
+        // Its link does not know this lane, so nothing is reported, and offset 0 stays valid.
+        let token = back.0.tokens.issue(SideLaneKind::Bulk, &back.0);
+        let _lane =
+            endpoint(&a).connect(address(&b), b.id(), SideLaneKind::Bulk, token).await.unwrap();
+        until("the lane opens", || back.uses_tcp()).await;
+
+        assert!(!resumes(carrier, [&other, &b], token, 0).await, "another peer");
+        assert!(!resumes(carrier, [&a, &b], [7; 16], 0).await, "a wrong token");
+        assert!(!resumes(carrier, [&a, &b], token, 1 << 20).await, "a wrong offset");
+        assert!(resumes(carrier, [&a, &b], token, 0).await);
+        tokio::join!(a.close(), b.close(), other.close());
     }
-    tokio::join!(a.close(), b.close(), other.close());
+}
+
+#[tokio::test]
+async fn dial_that_arrives_after_its_timeout_leaves_the_next_lane_alone() {
+    let (a, b, there, back) = pair_over([Tcp; 2]).await;
+    let side = SideLaneKind::Bulk;
+    let token = back.0.tokens.issue(side, &back.0);
+    there.signal(LaneSignal::TcpClosed { token }).await.unwrap();
+    let mut open = BulkStream::open(&there, &back).await;
+    assert_ne!(there.tcp_lanes().next().unwrap().token(), token);
+
+    assert!(endpoint(&a).connect(address(&b), b.id(), side, token).await.is_err());
+    open.transfer(10).await;
+    tokio::join!(a.close(), b.close());
+}
+
+#[tokio::test]
+async fn lane_that_opens_after_its_link_has_closed_is_closed() {
+    let (a, b, there, back) = pair_over([Tcp; 2]).await;
+    let lane = there.lane(SideLaneKind::Bulk).await.unwrap();
+
+    let (c, d, _, closed) = pair_over([Tcp; 2]).await;
+    closed.close(CloseReason::Idle);
+    timeout(PATIENCE, closed.serve_lane(SideLaneKind::Bulk, &d, lane.clone())).await.unwrap();
+    assert!(lane.is_closed() && !back.is_closed());
+    tokio::join!(a.close(), b.close(), c.close(), d.close());
+}
+
+#[tokio::test]
+async fn departure_leaves_time_for_a_fallback_only_if_both_nodes_have_the_setting() {
+    for (carrier, may_fall_back) in [(Tcp, true), (Quic, false)] {
+        let (a, b, there, _back) = pair_over([Tcp, carrier]).await;
+        let window = a.departure_window(Duration::ZERO);
+        let round_trips = there.rtt().unwrap_or_default() * DEPARTURE_ROUND_TRIPS;
+        assert_eq!(window.saturating_sub(round_trips) > fallback::FALLBACK_TIME / 2, may_fall_back);
+        tokio::join!(a.close(), b.close());
+    }
 }
 
 #[tokio::test]

@@ -212,7 +212,7 @@ pub(super) async fn resumptions(aim: &Aim<'_>) -> u64 {
             held.push(subscribe(aim, &session, slot).await?);
         }
 
-        loop {
+        for _ in 0..10 {
             for offset in [u64::MAX, 1 << 40, 0] {
                 let start = [&token[..], &offset.to_be_bytes()].concat();
                 let lane = TcpLane::dial(attacker, wire::BULK, &start).await?;
@@ -224,6 +224,7 @@ pub(super) async fn resumptions(aim: &Aim<'_>) -> u64 {
                 .await?;
             session.signal(&Signal::TcpLost(token)).await?;
         }
+        Ok(())
     })
     .await
 }
