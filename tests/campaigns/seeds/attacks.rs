@@ -55,6 +55,7 @@ attacks! {
     tcp_streams_of_the_wrong_direction_harm_nobody: TcpWrongDirection,
     tiny_frames_and_padding_over_tcp_harm_nobody: WastefulRecords,
     unread_tcp_sockets_harm_nobody: TcpNeverReads,
+    resumptions_of_tcp_lanes_harm_nobody: TcpResumptions,
     noise_on_kept_streams_harms_nobody: KeptGarbage,
 }
 
