@@ -16,7 +16,7 @@ export CARGO_TARGET_DIR
 built=$CARGO_TARGET_DIR/debug
 
 # Each main that counts as released, the newest last.
-RELEASED=(97981d3 6512ee7 94dcfe2f ac8a9715)
+RELEASED=(97981d3 6512ee7 94dcfe2f ac8a9715 2764f6c6)
 
 usage() {
     sed -n 's/^#   //p' "$0" >&2
@@ -50,25 +50,35 @@ as_members() {
         -e "s|path = \"|&$commit/|" "$folder/Cargo.toml"
 }
 
+# has_one_test_program COMMIT: succeeds if the release's integration tests are all in tests/all.
+has_one_test_program() {
+    git cat-file -e "$1:tests/all" 2>/dev/null
+}
+
 # against_today COMMIT: the release's examples and tests, which depend on today's crate and run today's
 # `mosaik` command.
 against_today() {
     unpack "$1-today" "$1"
     # With today's profiles and features, third-party crates are not compiled again.
-    local manifest=$folder/$1/Cargo.toml tests=$folder/$1/tests/Cargo.toml
+    local manifest=$folder/$1/Cargo.toml tests=$folder/$1/tests/Cargo.toml members=(tests)
     sed -i '/^\[workspace.dependencies\]/,$d' "$manifest"
     sed -n '/^\[workspace.dependencies\]/,$p' Cargo.toml >>"$manifest"
-    sed -i '/^\[dev-dependencies\]/,$d' "$tests"
-    sed -n -e '/^\[dev-dependencies\]/a proc-macro2.workspace = true' \
-        -e '/^\[dev-dependencies\]/,$p' tests/extended/Cargo.toml >>"$tests"
-    as_members "$1" examples examples/orderbook tests
+    if has_one_test_program "$1"; then
+        sed -i '/^\[dev-dependencies\]/,$d' "$tests"
+        sed -n -e '/^\[dev-dependencies\]/a proc-macro2.workspace = true' \
+            -e '/^\[dev-dependencies\]/,$p' tests/extended/Cargo.toml >>"$tests"
+    else
+        tests=$folder/$1/tests/extended/Cargo.toml
+        members+=(tests/extended)
+    fi
+    as_members "$1" examples examples/orderbook "${members[@]}"
     cp Cargo.lock "$folder/"
     # Today's workspace has `pure` from mosaik-macros. Without it, iroh would be compiled again.
     sed -i -e '/^mosaik-macros = /d' \
         -e 's|^blake3 = \(".*"\)|blake3 = { version = \1, features = ["pure"] }|' \
         -e "s|^mosaik = .*|mosaik = { path = \"$root/mosaik\", default-features = false }|" \
         "$folder/Cargo.toml"
-    sed -i "s|\"../mosaik/src/bin/|\"$root/mosaik/src/bin/|" "$tests"
+    sed -i "s|\"[./]*mosaik/src/bin/|\"$root/mosaik/src/bin/|" "$tests"
     # This flood reaches the quota only on a fast machine. The patch adds to it, and changes no assertion.
     if [ "$1" = 94dcfe2f ]; then patch -s -p1 -d "$folder/$1" <tests/released/gossip-flood.patch; fi
     # This test reads the manifest of the crate, which is today's.
@@ -178,8 +188,10 @@ for commit in "${commits[@]}"; do
         ;;
     test:*)
         against_today "$commit"
+        programs=(--workspace --test '*' --no-fail-fast)
+        if has_one_test_program "$commit"; then programs=(-p mosaik-tests --test all); fi
         # shellcheck disable=SC2046 # the words of the list are arguments
-        cargo test --manifest-path "$folder/Cargo.toml" -p mosaik-tests --test all -- \
+        cargo test --manifest-path "$folder/Cargo.toml" "${programs[@]}" -- \
             $(skipped "$commit") "$@"
         ;;
     nodes:97981d3) first_nodes "$commit" ;;

@@ -21,6 +21,7 @@ mod dht;
 mod dial;
 mod events;
 mod local;
+mod many_peers;
 mod syncs;
 mod tags;
 

@@ -54,8 +54,14 @@ impl SnpReport {
 
     /// The firmware whose key has signed the report.
     pub(super) fn tcb(&self) -> SnpTcb {
+        let [bootloader, tee, snp, microcode] = self.tcb_versions();
+        SnpTcb::new(bootloader, tee, snp, microcode).with_fmc(self.0.reported_tcb.fmc.unwrap_or(0))
+    }
+
+    /// A part that the processor does not have counts as version 0.
+    fn tcb_versions(&self) -> [u8; 4] {
         let tcb = self.0.reported_tcb;
-        SnpTcb::new(tcb.bootloader, tcb.tee, tcb.snp, tcb.microcode).with_fmc(tcb.fmc.unwrap_or(0))
+        [tcb.bootloader.unwrap_or(0), tcb.tee, tcb.snp, tcb.microcode.unwrap_or(0)]
     }
 
     pub(super) fn is_by_cloud_key(&self) -> bool {
@@ -106,7 +112,7 @@ impl SnpReport {
             endorsements.request(EndorsementRequest::SnpCertificate {
                 product: self.product(),
                 chip_id: self.0.chip_id[..id_length].to_vec(),
-                tcb: [tcb.bootloader, tcb.tee, tcb.snp, tcb.microcode],
+                tcb: self.tcb_versions(),
                 fmc: tcb.fmc,
             });
         }

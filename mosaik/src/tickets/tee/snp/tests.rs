@@ -56,3 +56,20 @@ fn certificate_of_turin_verifies_and_has_a_short_chip_id() {
     let id = vcek.chip_id().unwrap();
     assert!(id[..8] != [0; 8] && id[8..] == [0; 56]);
 }
+
+#[test]
+fn report_of_each_turin_model_is_read() {
+    let mut report = fixture("snp/report_milan");
+    // Version 3 names the processor. Milan's four versions of firmware are cleared, since Turin lays them out otherwise.
+    report[0] = 3;
+    for tcb in [0x38, 0x180, 0x1e0, 0x1f0] {
+        report[tcb..tcb + 8].fill(0);
+    }
+    report[0x180..0x188].copy_from_slice(&[1, 2, 3, 4, 0, 0, 0, 5]);
+
+    for model in 0..=0x1f {
+        report[0x188..0x18a].copy_from_slice(&[0x1a, model]);
+        let tcb = SnpReport::parse(&report).map(|report| report.tcb());
+        assert_eq!(tcb, Ok(SnpTcb::new(2, 3, 4, 5).with_fmc(1)), "model {model:#x}");
+    }
+}
