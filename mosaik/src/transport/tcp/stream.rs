@@ -1,8 +1,10 @@
 //! The streams of QMux in the transport's own terms.
 
 use std::{
+    future::poll_fn,
     pin::pin,
-    task::{Context, Poll, ready},
+    sync::Arc,
+    task::{Context, Poll, Wake, Waker, ready},
 };
 
 use bytes::Bytes;
@@ -162,11 +164,49 @@ fn take_front(bufs: &mut &mut [Bytes], mut limit: usize) -> Vec<Bytes> {
     front
 }
 
+/// Writes all chunks, and has no write pending while the stream lacks credit.
+///
+/// A write of qmux takes one of the lane's eight queue slots, and keeps it while it waits for credit. Eight
+/// streams that are not read would so stop all others. Dropping the write frees the slot, and loses no bytes.
 async fn write_all(stream: &mut qmux::SendStream, chunks: Vec<Bytes>) -> Result<(), Error> {
     for mut chunk in chunks {
-        stream.write_buf(&mut chunk).await?;
+        while unless_out_of_credit(stream.write_buf(&mut chunk)).await.transpose()?.is_none() {
+            // The stream still has this task's waker, for new credit and for the peer's stop.
+            futures::pending!();
+        }
     }
     Ok(())
+}
+
+/// Runs a write, and drops it with `None` once it waits for credit.
+///
+/// Qmux does not say what a write waits for, but its wakers show it: the queue keeps only the latest, and
+/// the credit keeps all until it grows. If the write gets a slot between the two polls, the queue has woken
+/// the first waker, so the task runs again.
+async fn unless_out_of_credit<T>(write: impl Future<Output = T>) -> Option<T> {
+    let mut write = pin!(unconstrained(write));
+    poll_fn(|cx| {
+        let first = Arc::new(CountedWaker(cx.waker().clone()));
+        let mut polled = write.as_mut().poll(&mut Context::from_waker(&first.clone().into()));
+        if polled.is_pending() {
+            polled = write.as_mut().poll(cx);
+        }
+
+        match polled {
+            Poll::Pending if Arc::strong_count(&first) > 1 => Poll::Ready(None),
+            polled => polled.map(Some),
+        }
+    })
+    .await
+}
+
+/// A waker whose clones are counted by its `Arc`.
+struct CountedWaker(Waker);
+
+impl Wake for CountedWaker {
+    fn wake(self: Arc<Self>) {
+        self.0.wake_by_ref();
+    }
 }
 
 #[derive(derive_more::Debug)]
