@@ -84,12 +84,21 @@ impl Host {
         ))
     }
 
+    /// Drops all that arrives by TCP.
+    pub fn block_tcp(&self) -> Result<(), Missing> {
+        self.nft(
+            "add table inet firewall
+            add chain inet firewall in { type filter hook input priority 0; }
+            add rule inet firewall in meta l4proto tcp drop",
+        )
+    }
+
     fn nft(&self, rules: &str) -> Result<(), Missing> {
         let tried = self.command("nft").arg(rules).output();
         let why = match tried {
             Ok(output) if output.status.success() => return Ok(()),
-            Ok(output) => format!("no NAT here: {}", text(&output)),
-            Err(error) => format!("no NAT here: `nft` cannot be run: {error}"),
+            Ok(output) => format!("no NAT or firewall here: {}", text(&output)),
+            Err(error) => format!("no NAT or firewall here: `nft` cannot be run: {error}"),
         };
         Err(Missing(why))
     }

@@ -86,6 +86,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         roles: vec![super::RoleReport { name: "api".into(), wanted: 2, is_own: true }],
         clients: [(id, super::ClientReport { calls: 1, items: 2 })].into(),
         tcp_peers: Vec::new(),
+        tcp_fallbacks: Default::default(),
         dry_runs: Vec::new(),
         rotations: Vec::from_iter(
             crate::transport::Keyring::new(Some(crate::transport::RotatedKeys::new("new")))

@@ -69,6 +69,10 @@ pub struct NodeReport {
     /// The peers to which it has a lane over TCP, at most 256.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub tcp_peers: Vec<PeerId>,
+    /// The peers that it has dialled, and reaches by QUIC since TCP has failed, each with the cause. At
+    /// most 256.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub tcp_fallbacks: BTreeMap<PeerId, String>,
 }
 
 /// The health of a node.
@@ -115,6 +119,8 @@ pub(super) struct ReportExtension {
     clients: BTreeMap<GroupId, ClientReport>,
     #[serde(deserialize_with = "schema::or_default")]
     tcp_peers: Vec<PeerId>,
+    #[serde(deserialize_with = "schema::or_default")]
+    tcp_fallbacks: BTreeMap<PeerId, String>,
 }
 
 /// A list with a limit, since its elements take far more memory than bytes.
@@ -154,6 +160,7 @@ impl ReportExtension {
             roles: BoundedList(report.roles.clone()),
             clients: report.clients.clone(),
             tcp_peers: report.tcp_peers.clone(),
+            tcp_fallbacks: report.tcp_fallbacks.clone(),
             members: report.members.iter().filter_map(|member| member.health.clone()).collect(),
             handler_errors: report.handlers.iter().filter_map(|handler| handler.errors).collect(),
             upgrades: report.members.iter().filter_map(upgrade).collect(),
@@ -198,6 +205,7 @@ impl ReportExtension {
             roles: self.roles.0,
             clients: self.clients,
             tcp_peers: self.tcp_peers,
+            tcp_fallbacks: self.tcp_fallbacks,
             ..report
         }
     }

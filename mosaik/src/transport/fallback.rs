@@ -3,20 +3,17 @@
 //! A lane whose first dial over TCP fails is a plain connection of QUIC. One that loses its TCP socket
 //! later keeps its streams: the dialler resumes it over a stream of QUIC, and tries TCP again from there.
 
-use std::{
-    convert::Infallible, future::pending, io, sync::atomic::Ordering::Relaxed, time::Duration,
-};
+use std::{convert::Infallible, future::pending, io, time::Duration};
 
-use bytes::Bytes;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{
     Capability, Transport,
     close::CloseReason,
-    connection::{LaneKind, SideLaneKind},
+    connection::SideLaneKind,
     hello::{ConnectionTag, LaneSignal},
     link::Link,
-    side::OPEN_TIMEOUT,
+    side::{OPEN_TIMEOUT, dial_with_token},
     tcp::{LaneCarrier, LaneSocket, REPORT_AFTER, SocketStatus, TcpConnection, TcpReport},
 };
 use crate::util::backoff::Backoff;
@@ -60,24 +57,21 @@ pub(super) async fn dial_tcp(
     side: SideLaneKind,
     token: ConnectionTag,
 ) -> TcpDial {
-    let has_failed = &link.0.side(side).has_tcp_failed;
-    let is_wanted = link.supports(Capability::TcpLanes) && !has_failed.load(Relaxed);
+    let failure = &link.0.side(side).tcp_failure;
+    let is_wanted = link.supports(Capability::TcpLanes) && failure.get().is_none();
     let endpoint = transport.0.tcp.as_ref().filter(|_| is_wanted);
     let (Some(endpoint), Some(address)) = (endpoint, link.0.connection.direct_address()) else {
         return TcpDial::Skipped;
     };
 
     let dial = endpoint.connect(address, link.peer(), side, token);
-    let cause = match timeout(with_round_trips(TCP_TIMEOUT, link), dial).await {
-        Ok(Ok(connection)) => {
+    match in_time(with_round_trips(TCP_TIMEOUT, link), dial).await {
+        Ok(connection) => {
             transport.0.counts.opened();
             return TcpDial::Open(connection);
         }
-        Ok(Err(error)) => error.to_string(),
-        Err(_) => "no response".into(),
-    };
-    has_failed.store(true, Relaxed);
-    record_fallback(transport, link, &cause);
+        Err(error) => record_fallback(transport, link, failure.get_or_init(|| error.to_string())),
+    }
 
     // The peer may have opened its end, and then ignores a request. Signals fail only once the link is closed.
     let _ = link.signal(LaneSignal::TcpClosed { token }).await;
@@ -121,7 +115,8 @@ async fn send_losses(link: &Link, lane: &TcpConnection) -> Infallible {
     while status.changed().await.is_ok() {
         if *status.borrow_and_update() == SocketStatus::Lost(LaneCarrier::Tcp) {
             // The other lane has the same port, and would add its own pause at its next use.
-            link.tcp_lanes().for_each(|lane| lane.socket().drop_tcp());
+            let cause = lane.socket().failure(LaneCarrier::Tcp).unwrap_or_default();
+            link.tcp_lanes().for_each(|lane| lane.socket().drop_tcp(&cause));
             let _ = link.signal(LaneSignal::TcpLost { token: lane.token() }).await;
         }
     }
@@ -152,11 +147,8 @@ impl SocketDialler<'_> {
                 }
                 SocketStatus::Lost(LaneCarrier::Tcp) => {
                     self.resume_over_quic().await;
-                    record_fallback(
-                        self.transport,
-                        self.link,
-                        "the connection was reset or fell silent",
-                    );
+                    let cause = self.lane.socket().failure(LaneCarrier::Tcp).unwrap_or_default();
+                    record_fallback(self.transport, self.link, &cause);
                 }
                 SocketStatus::Open(LaneCarrier::Quic) => tokio::select! {
                     _ = status.changed() => {}
@@ -172,22 +164,18 @@ impl SocketDialler<'_> {
 
     /// Tries until it succeeds. The lane ends by its idle timeout otherwise.
     async fn resume_over_quic(&self) {
+        let Some(address) = &self.link.0.dialled else { return };
         let attempt = async || {
-            let socket = self.dial_quic().await.ok_or(io::ErrorKind::NotConnected)?;
-            self.lane.socket().resume(socket).await
+            let dial =
+                dial_with_token(self.transport, address.clone(), self.side, self.lane.token());
+            let (connection, send, recv) = dial.await?;
+            self.lane.socket().resume(LaneSocket::quic(connection, send, recv)).await
         };
-        while !matches!(timeout(OPEN_TIMEOUT, attempt()).await, Ok(Ok(()))) {
+
+        while let Err(error) = in_time(OPEN_TIMEOUT, attempt()).await {
+            self.lane.socket().record_failure(LaneCarrier::Quic, error);
             sleep(QUIC_PAUSE).await;
         }
-    }
-
-    async fn dial_quic(&self) -> Option<LaneSocket> {
-        let address = self.link.0.dialled.clone()?;
-        let connection = self.transport.dial_lane(address, LaneKind::Side(self.side)).await.ok()?;
-
-        let (mut send, recv) = connection.open_bi().await.ok()?;
-        send.write_all_chunks(&mut [Bytes::copy_from_slice(&self.lane.token())]).await.ok()?;
-        Some(LaneSocket::quic(connection, send, recv))
     }
 
     /// Dials after each pause, until the peer responds. The lane goes on over QUIC meanwhile.
@@ -200,18 +188,33 @@ impl SocketDialler<'_> {
             let Some(address) = link.0.connection.direct_address() else { continue };
 
             let dial = endpoint.connect_socket(address, link.peer(), side, lane.token());
-            if let Ok(Ok(socket)) = timeout(with_round_trips(TCP_TIMEOUT, link), dial).await {
-                transport.0.counts.opened();
-                return socket;
+            match in_time(with_round_trips(TCP_TIMEOUT, link), dial).await {
+                Ok(socket) => {
+                    transport.0.counts.opened();
+                    return socket;
+                }
+                Err(error) => lane.socket().record_failure(LaneCarrier::Tcp, error),
             }
         }
     }
 
     async fn resume_over_tcp(&self, socket: LaneSocket) {
         let limit = with_round_trips(SILENCE_TIMEOUT, self.link);
-        if let Ok(Ok(())) = timeout(limit, self.lane.socket().resume(socket)).await {
-            tracing::info!(peer = %self.link.peer().fmt_short(), "a lane uses TCP again");
+        match in_time(limit, self.lane.socket().resume(socket)).await {
+            Ok(()) => tracing::info!(peer = %self.link.peer().fmt_short(), "a lane uses TCP again"),
+            Err(error) => self.lane.socket().record_failure(LaneCarrier::Tcp, error),
         }
+    }
+}
+
+impl Link {
+    /// Returns the reason why a lane that this node has dialled uses QUIC in place of TCP.
+    pub(crate) fn tcp_fallback(&self) -> Option<String> {
+        self.0.dialled.as_ref()?;
+
+        let at_first_dial = |side| self.0.side(side).tcp_failure.get().cloned();
+        let later = || self.tcp_lanes().find_map(|lane| lane.socket().failure(LaneCarrier::Tcp));
+        SideLaneKind::ALL.into_iter().find_map(at_first_dial).or_else(later)
     }
 }
 
@@ -226,7 +229,7 @@ pub(super) fn on_report(link: &Link, token: ConnectionTag, report: TcpReport) {
 /// Handles [`LaneSignal::TcpLost`].
 pub(super) async fn on_lost(link: &Link, token: ConnectionTag) {
     match link.tcp_lane_of(token) {
-        Some(lane) => lane.socket().drop_tcp(),
+        Some(lane) => lane.socket().drop_tcp("the peer has lost the connection"),
         // The acceptor has opened a lane whose dial had timed out, and would wait for a socket.
         None if link.0.dialled.is_some() => _ = link.signal(LaneSignal::TcpClosed { token }).await,
         None => {}
@@ -239,6 +242,10 @@ pub(super) fn on_closed(link: &Link, token: ConnectionTag) {
     if let Some(lane) = link.tcp_lane_of(token) {
         lane.close(CloseReason::Timeout);
     }
+}
+
+async fn in_time<T>(limit: Duration, step: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    timeout(limit, step).await.unwrap_or_else(|_| Err(io::Error::other("no response")))
 }
 
 fn with_round_trips(time: Duration, link: &Link) -> Duration {

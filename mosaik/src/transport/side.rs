@@ -4,7 +4,7 @@
 //! side gave out on the control connection: it opens one lane, and is bound to lane, peer
 //! and connection.
 
-use std::{sync::atomic::AtomicBool, time::Duration};
+use std::{io, sync::OnceLock, time::Duration};
 
 use ::iroh::EndpointAddr;
 use bytes::Bytes;
@@ -17,7 +17,7 @@ use tokio::{
 use super::{
     Capability, Transport,
     close::CloseReason,
-    connection::{FlowLimits, LaneKind, SIDE_WINDOW, SideLaneKind, with_margin},
+    connection::{Connection, FlowLimits, LaneKind, SIDE_WINDOW, SideLaneKind, with_margin},
     error::OpenError,
     fallback::{self, TcpDial},
     hello::{ConnectionTag, LaneSignal},
@@ -25,6 +25,7 @@ use super::{
     link::Link,
     session::serve_stream,
     slots::{CONTROL_SLOT, SideLaneStream, Slots},
+    stream::{RecvStream, SendStream},
     tcp::TcpConnection,
 };
 use crate::util::sync::Mutex;
@@ -51,8 +52,8 @@ pub(super) struct SideLane {
     offered: watch::Sender<Option<ConnectionTag>>,
     /// When this side last asked for the lane.
     requested_at: Mutex<Option<Instant>>,
-    /// Set once a first dial over TCP has failed. The lane then uses QUIC as long as the link lasts.
-    pub(super) has_tcp_failed: AtomicBool,
+    /// The reason why a first dial over TCP has failed. The lane then uses QUIC as long as the link lasts.
+    pub(super) tcp_failure: OnceLock<String>,
     pub(super) slots: Slots,
 }
 
@@ -63,7 +64,7 @@ impl SideLane {
             lane: watch::Sender::default(),
             offered: watch::Sender::default(),
             requested_at: Mutex::default(),
-            has_tcp_failed: AtomicBool::new(false),
+            tcp_failure: OnceLock::new(),
             slots: Slots::new(),
         }
     }
@@ -353,6 +354,10 @@ impl Link {
             matches!(lane.close_reason(), Some(CloseReason::Timeout | CloseReason::TimedOut));
         if is_lost && self.is_confirmed(side, lane) {
             this.slots.fail_waiting();
+            if !self.is_closed() {
+                let (peer, cause) = (self.peer().fmt_short(), lane.describe_end());
+                tracing::warn!(%peer, cause, "a TCP lane is lost, and its streams begin again on a new one");
+            }
         }
 
         // Without a socket, the peer would keep its end open, and ignore requests for the lane. The
@@ -391,9 +396,9 @@ async fn dial_quic(
     side: SideLaneKind,
     token: ConnectionTag,
 ) -> Option<LaneConnection> {
-    let connection = transport.dial_lane(addr, LaneKind::Side(side)).await.ok()?;
-    let (mut send, mut recv) = connection.open_bi().await.ok()?;
-    send.write_all_chunks(&mut [Bytes::copy_from_slice(&token)]).await.ok()?;
+    let dial = dial_with_token(transport, addr, side, token).await;
+    let failed = |error: &io::Error| tracing::debug!(%error, "a lane was not opened");
+    let (connection, mut send, mut recv) = dial.inspect_err(failed).ok()?;
     send.finish();
 
     // The acceptor finishes its half to confirm the token. No stream is opened before that.
@@ -401,4 +406,20 @@ async fn dial_quic(
         Ok(None) => Some(LaneConnection::Quic(connection)),
         _ => None,
     }
+}
+
+/// Dials a side lane over QUIC, and writes the token to its first stream.
+pub(super) async fn dial_with_token(
+    transport: &Transport,
+    addr: EndpointAddr,
+    side: SideLaneKind,
+    token: ConnectionTag,
+) -> io::Result<(Connection, SendStream, RecvStream)> {
+    let connection = transport.dial_lane(addr, LaneKind::Side(side)).await;
+    let connection = connection.map_err(io::Error::other)?;
+
+    let (mut send, recv) = connection.open_bi().await.map_err(io::Error::other)?;
+    let token = Bytes::copy_from_slice(&token);
+    send.write_all_chunks(&mut [token]).await.map_err(io::Error::other)?;
+    Ok((connection, send, recv))
 }

@@ -12,6 +12,7 @@ pub const CASES: &[Case] = &[
     Case::new("lans::nodes_meet_across_a_router", || two_lans(Ip::Both)),
     Case::new("lans::nodes_meet_across_a_router_without_ipv6", || two_lans(Ip::V4)),
     Case::new("lans::nodes_meet_across_a_router_without_ipv4", || two_lans(Ip::V6)),
+    Case::new("lans::doctor_names_a_fallback_from_tcp", blocked_tcp),
 ];
 
 /// Multicast DNS is all that nodes on one LAN need.
@@ -23,6 +24,26 @@ fn one_lan() -> Outcome {
         Node::start(&host, &["--offline"])
     });
     nodes.iter().for_each(|node| node.knows(2));
+    Ok(())
+}
+
+fn blocked_tcp() -> Outcome {
+    let lan = Lan::new(&Host::new("switch"), 1, Ip::V4);
+    let hosts = ["anna", "bert"].map(Host::new);
+    for host in &hosts {
+        lan.plug(host);
+        host.block_tcp()?;
+    }
+
+    let flags = [&ALONE[..], &["--tcp-lanes"]].concat();
+    let anna = Node::start(&hosts[0], &flags);
+    let bert = anna.invite(&hosts[1], &flags);
+    stream(&anna, &bert);
+
+    let mut doctor = hosts[0].command(env!("CARGO_BIN_EXE_mosaik-command"));
+    doctor.args(["doctor", "--network=reach", "--bootstrap", &anna.request("ticket")]).args(ALONE);
+    let findings = String::from_utf8(doctor.output().unwrap().stdout).unwrap();
+    assert!(findings.contains("by QUIC, since TCP has failed: no response"), "{findings}");
     Ok(())
 }
 

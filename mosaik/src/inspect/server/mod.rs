@@ -249,6 +249,7 @@ impl InspectServer {
         let links = transport.links();
         let connected = links.iter().take(MAX_CONNECTED).map(|link| link.peer()).collect();
         let over_tcp = links.iter().filter(|link| link.uses_tcp()).take(MAX_CONNECTED);
+        let fallbacks = links.iter().filter_map(|link| Some((link.peer(), link.tcp_fallback()?)));
 
         let declarations = &mut Declarations::new(schemas);
         let mut report = NodeReport {
@@ -265,6 +266,7 @@ impl InspectServer {
             roles: groups.roles().declared().to_vec(),
             clients: groups.client_reports(),
             tcp_peers: over_tcp.map(|link| link.peer()).collect(),
+            tcp_fallbacks: fallbacks.take(MAX_CONNECTED).collect(),
             client_outages: groups.client_outages(),
             dry_runs: self.parts.discovery.ticket_refusals().dry_runs.records(),
             rotations: transport

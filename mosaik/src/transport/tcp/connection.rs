@@ -21,7 +21,7 @@ use super::{
     TcpRecvStream, TcpSendStream,
     records::{MAX_RECORD_BYTES, RecordBudget, RecordTransport},
     resumable::ResumableSocket,
-    socket::LaneSocket,
+    socket::{LaneCarrier, LaneSocket},
 };
 use crate::{
     system::tasks::Tasks,
@@ -32,6 +32,7 @@ use crate::{
         meter::TransportCounters,
         stream::{RecvHalf, RecvStream, SendHalf, SendStream},
     },
+    util::fmt::shown,
 };
 
 /// The open streams that qmux allows: enough for the most calls in both directions. It keeps an entry for
@@ -200,6 +201,16 @@ impl TcpConnection {
     /// Returns `None` while the connection is open.
     pub(in crate::transport) fn close_reason(&self) -> Option<CloseReason> {
         unconstrained(self.0.session.closed()).now_or_never().map(reason_of)
+    }
+
+    /// Describes why the connection has ended, and why it had no socket.
+    pub(in crate::transport) fn describe_end(&self) -> String {
+        let end = unconstrained(self.0.session.closed()).now_or_never();
+        let failures = [("TCP", LaneCarrier::Tcp), ("QUIC", LaneCarrier::Quic)]
+            .map(|(name, carrier)| Some(format!("{name}: {}", self.0.socket.failure(carrier)?)));
+
+        let end = end.map(|error| shown(error.to_string()));
+        Vec::from_iter(end.into_iter().chain(failures.into_iter().flatten())).join("; ")
     }
 
     pub(in crate::transport) fn token(&self) -> ConnectionTag {

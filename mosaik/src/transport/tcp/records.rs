@@ -197,7 +197,7 @@ impl transport::Reader for RecordReader {
             tokio::select! {
                 biased;
                 record = poll_fn(|cx| socket.poll_read(cx, &mut decode)) => break record??,
-                () = socket.progress.silence() => socket.drop_tcp(),
+                () = socket.progress.silence() => socket.drop_tcp("the connection fell silent"),
             }
         };
 

@@ -5,6 +5,7 @@
 
 use std::{
     collections::VecDeque,
+    fmt::Display,
     io,
     sync::Arc,
     task::{Context, Poll, ready},
@@ -35,6 +36,8 @@ pub(in crate::transport) enum SocketStatus {
 pub(in crate::transport) struct ResumableSocket {
     state: Mutex<SocketState>,
     status: watch::Sender<SocketStatus>,
+    /// The cause of each carrier's latest failure, until that carrier works again.
+    failures: Mutex<[Option<String>; 2]>,
     reader: AtomicWaker,
     writer: AtomicWaker,
     pub(in crate::transport) progress: TcpProgress,
@@ -62,6 +65,7 @@ impl ResumableSocket {
         Self {
             status: watch::Sender::new(SocketStatus::Open(socket.carrier)),
             state: Mutex::new(SocketState { socket: Some(socket), ..SocketState::default() }),
+            failures: Mutex::default(),
             reader: AtomicWaker::new(),
             writer: AtomicWaker::new(),
             progress: TcpProgress::default(),
@@ -77,6 +81,15 @@ impl ResumableSocket {
         *self.status.borrow() == SocketStatus::Open(LaneCarrier::Tcp)
     }
 
+    /// Returns the reason why a carrier does not carry the lane, if it has failed.
+    pub(in crate::transport) fn failure(&self, carrier: LaneCarrier) -> Option<String> {
+        self.failures.lock()[carrier as usize].clone()
+    }
+
+    pub(in crate::transport) fn record_failure(&self, carrier: LaneCarrier, cause: impl Display) {
+        self.failures.lock()[carrier as usize] = Some(cause.to_string());
+    }
+
     /// Sets whether reads and writes wait for a new socket, or fail, once this one is lost.
     pub(super) fn set_resumable(&self, is_resumable: bool) {
         self.state.lock().is_resumable = is_resumable;
@@ -90,9 +103,10 @@ impl ResumableSocket {
     }
 
     /// Closes the socket if it is one of TCP.
-    pub(in crate::transport) fn drop_tcp(&self) {
+    pub(in crate::transport) fn drop_tcp(&self, cause: &str) {
         let mut state = self.state.lock();
         if self.uses_tcp() {
+            self.record_failure(LaneCarrier::Tcp, cause);
             self.drop_socket(&mut state);
         }
     }
@@ -137,6 +151,7 @@ impl ResumableSocket {
         }
 
         state.backlog = Some(response.into_iter().chain(state.replay.unacknowledged()).collect());
+        self.failures.lock()[socket.carrier as usize] = None;
         self.status.send_replace(SocketStatus::Open(socket.carrier));
         state.socket = Some(socket);
         self.wake();
@@ -165,7 +180,12 @@ impl ResumableSocket {
     ) -> Poll<io::Result<T>> {
         let mut state = self.state.lock();
         match operation(&mut state, cx) {
-            Poll::Ready(Err(_)) if state.is_resumable => self.drop_socket(&mut state),
+            Poll::Ready(Err(error)) if state.is_resumable => {
+                if let Some(socket) = &state.socket {
+                    self.record_failure(socket.carrier, error);
+                }
+                self.drop_socket(&mut state);
+            }
             Poll::Ready(result) => return Poll::Ready(result),
             Poll::Pending => {}
         }
@@ -349,7 +369,7 @@ mod tests {
             match kind {
                 0 => dialler.silence(),
                 1 => acceptor.silence(),
-                2 => acceptor.drop_tcp(),
+                2 => acceptor.drop_tcp("a fault"),
                 _ => dialler.acknowledge(acceptor.progress.received()),
             }
             for _ in 0..turns {

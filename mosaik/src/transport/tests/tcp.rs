@@ -61,6 +61,10 @@ async fn closed_or_silent_port_falls_back_to_quic() {
         bulk(&there, &back, 300).await;
         assert!(there.has_lane(SideLaneKind::Bulk) && !there.uses_tcp());
         assert_eq!(a.0.counts.tcp_fallbacks(), 1);
+
+        let cause = there.tcp_fallback().unwrap();
+        assert!(cause.contains(if is_silent { "no response" } else { "refused" }), "{cause}");
+        assert_eq!(back.tcp_fallback(), None);
         tokio::join!(a.close(), b.close());
     }
 }
@@ -194,6 +198,7 @@ async fn lanes_move_to_quic_together_and_return_to_tcp() {
             while lanes().filter(|lane| lane.socket().uses_tcp()).count() != on_tcp {
                 join(forth.transfer(10_000), hither.transfer(10_000)).await;
             }
+            assert_eq!(there.tcp_fallback().is_some(), on_tcp == 0);
         }
         join(forth.transfer(10_000), hither.transfer(10_000)).await;
     };

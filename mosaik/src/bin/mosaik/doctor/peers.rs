@@ -37,6 +37,7 @@ pub async fn check(observer: &Observer) -> Vec<Finding> {
 
     let survey = observer.survey_patiently().await;
     findings.extend(responses(observer, &survey));
+    findings.extend(tcp_fallbacks(observer, &survey));
     findings.extend(clocks(observer, responsive(observer, &survey)).await);
 
     // The record of such a peer is refused, so it is not in the catalog.
@@ -127,6 +128,21 @@ fn responses(observer: &Observer, survey: &Survey) -> Vec<Finding> {
             text,
             "finish the upgrade: only neighbouring releases share groups",
         ));
+    }
+    findings
+}
+
+fn tcp_fallbacks(observer: &Observer, survey: &Survey) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for (node, report) in survey.reports() {
+        for (peer, cause) in &report.tcp_fallbacks {
+            let (node, peer) = (observer.title(&node), observer.title(peer));
+            let text = format!("{node} reaches {peer} by QUIC, since TCP has failed: {cause}");
+            let advice = format!(
+                "allow the port of {peer} for TCP as for UDP; if this stays for five minutes, restart one of the two"
+            );
+            findings.push(Finding::warning("tcp", text, advice));
+        }
     }
     findings
 }
