@@ -2,6 +2,7 @@
 
 use std::sync::Mutex;
 
+use futures::{FutureExt, future::join};
 use mosaik::{
     Bytes, GroupKey, Network, StoreId,
     collections::Map,
@@ -10,7 +11,10 @@ use mosaik::{
     testing::LinkQuality,
 };
 use mosaik_tests::{secs, within};
-use tokio::time::Instant;
+use tokio::{
+    io::{AsyncReadExt, copy, duplex},
+    time::{Instant, sleep},
+};
 
 use super::{Total, overview, refused};
 
@@ -61,6 +65,34 @@ async fn backup_and_a_restore_may_outlast_the_timeout_of_a_request(nodes: [Netwo
         let last = seen.iter().rfind(|it| it.stage == stage).unwrap();
         assert!(last.bytes > 1_500_000 && last.total == Some(last.bytes), "{last:?}");
     }
+}
+
+#[mosaik::network_test(sim, seed = 1, timeout = "1h")]
+async fn backup_and_a_restore_wait_for_a_pipe_that_pauses(nodes: [Network; 2]) {
+    let [old, new] = ["old", "new"].map(|name| Map::<u8, Bytes>::writer(&nodes[1], name));
+    within(secs(30), "the maps", join(old.when().online(), new.when().online())).await;
+    for key in 0..9 {
+        old.insert(key, Bytes::from(vec![key; 1_000_000])).await.unwrap();
+    }
+    let groups = overview(&nodes, &mut Survey::default()).await.groups;
+    let (new_id, old_id, member) = (groups[0].id, groups[1].id, nodes[1].local().id());
+    let [old_key, new_key] = ["old", "new"].map(|name| GroupKey::new(StoreId::from(name)));
+
+    // The pipe pauses at its start, in its middle, and just before its end.
+    let (saved, mut from_backup) = duplex(1024);
+    let (mut to_restore, loaded) = duplex(1024);
+    let pipe = async move {
+        for bytes in [4_000_000, 4_990_000, u64::MAX] {
+            sleep(secs(600)).await;
+            copy(&mut (&mut from_backup).take(bytes), &mut to_restore).await.unwrap();
+        }
+    };
+
+    let inspector = nodes[0].inspector();
+    let backup = inspector.backup(member, old_id, &old_key, Consistency::Strong, saved, drop);
+    let restore = inspector.restore(member, new_id, &new_key, loaded, drop);
+    tokio::try_join!(backup, restore, pipe.map(Ok)).unwrap();
+    assert_eq!((new.len(), new.get(&8)), (9, old.get(&8)));
 }
 
 #[mosaik::network_test(sim)]

@@ -165,7 +165,7 @@ impl Inspector {
 
     /// Writes a member's [backup](crate::Group::backup), and returns the index of its last command.
     /// With [`Consistency::Weak`] it is a [local one](crate::Group::backup_local). The writer is
-    /// flushed, and gets nothing if the request is refused.
+    /// flushed, and gets nothing if the request is refused. The member gives up if it stalls for an hour.
     ///
     /// # Errors
     /// As [`Inspector::recover`], and [`InspectError::Io`] if the writer fails.
@@ -207,7 +207,7 @@ impl Inspector {
     }
 
     /// Has a member [`restore`](crate::Group::restore) a backup into its new group. Nothing is read
-    /// if the request is refused. The member gives up if the reader stalls for 15 s.
+    /// if the request is refused. The member gives up if the reader stalls for an hour.
     ///
     /// # Errors
     /// As [`Inspector::recover`], and [`InspectError::Io`] if the reader fails.

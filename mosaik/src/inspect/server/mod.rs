@@ -47,6 +47,9 @@ const MAX_WRITES: usize = 8;
 const MAX_CONNECTED: usize = 256;
 /// The time for a request to arrive.
 const ARRIVAL: Duration = Duration::from_secs(5);
+/// The time for which a backup or a restore may pause at the operator, whose pipe may wait for a
+/// passphrase. An operator that is gone ends it sooner, with its connection.
+const PIPE_PAUSE: Duration = Duration::from_secs(3600);
 
 /// The responses that follow the first one.
 pub(super) type Feed = BoxStream<'static, InspectResponse>;
@@ -128,6 +131,7 @@ impl InspectServer {
         };
 
         let is_upload = request == InspectRequest::Upload;
+        let patience = if request.carries_backup() { PIPE_PAUSE } else { TIMEOUT };
         let (pipe, upload) = request.has_upload().then(|| duplex(CHUNK_BYTES)).unzip();
         let (first, feed) =
             match exchange.until_cancelled(self.respond(peer, request, upload)).await? {
@@ -139,8 +143,8 @@ impl InspectServer {
             };
 
         match (feed, pipe) {
-            (Some(feed), Some(pipe)) => receive_upload(exchange, first, feed, pipe).await,
-            (Some(feed), None) => send_feed(exchange, first, feed).await,
+            (Some(feed), Some(pipe)) => receive_upload(exchange, first, feed, pipe, patience).await,
+            (Some(feed), None) => send_feed(exchange, first, feed, patience).await,
             (None, _) if is_upload => discard_upload(exchange, first).await,
             (None, _) => exchange.respond(Ok(first.to_bytes()), Instant::now() + TIMEOUT).await,
         }
@@ -288,21 +292,29 @@ impl InspectServer {
 
 /// Bounds one step of an exchange.
 async fn step<T>(work: impl Future<Output = Result<T, RequestError>>) -> Result<T, RequestError> {
-    timeout(TIMEOUT, work).await.unwrap_or(Err(RequestError::TimedOut))
+    step_within(TIMEOUT, work).await
 }
 
-/// Sends responses until they end, the operator leaves, or it takes none for [`TIMEOUT`].
+async fn step_within<T>(
+    limit: Duration,
+    work: impl Future<Output = Result<T, RequestError>>,
+) -> Result<T, RequestError> {
+    timeout(limit, work).await.unwrap_or(Err(RequestError::TimedOut))
+}
+
+/// Sends responses until they end, the operator leaves, or it takes none for `patience`.
 async fn send_feed(
     mut exchange: Exchange,
     first: InspectResponse,
     mut feed: Feed,
+    patience: Duration,
 ) -> Result<(), RequestError> {
     step(exchange.push(first.to_bytes())).await?;
     let mut sender = step(exchange.send_stream()).await?;
 
     while let Some(response) = exchange.until_cancelled(feed.next()).await? {
-        step(sender.push(response.to_bytes())).await?;
-        step(sender.flush()).await?;
+        step_within(patience, sender.push(response.to_bytes())).await?;
+        step_within(patience, sender.flush()).await?;
         tokio::task::coop::consume_budget().await;
     }
 
@@ -317,12 +329,13 @@ async fn receive_upload(
     first: InspectResponse,
     mut feed: Feed,
     mut pipe: DuplexStream,
+    patience: Duration,
 ) -> Result<(), RequestError> {
     step(exchange.push(first.to_bytes())).await?;
     let mut chunks = step(exchange.receive_stream(CHUNK_BYTES)).await?;
 
     let receiving = async move {
-        while let Some(chunk) = step(chunks.next_bytes()).await? {
+        while let Some(chunk) = step_within(patience, chunks.next_bytes()).await? {
             // The operation reads no more, and its response gives the reason.
             if pipe.write_all(&chunk).await.is_err() {
                 break;
