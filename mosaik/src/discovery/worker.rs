@@ -131,6 +131,9 @@ impl Worker {
     ) -> Self {
         let now = Instant::now();
         let shared = reach.shared().clone();
+        let keeps_connected = reach.transport.detection_time() < config.purge_after;
+        shared.change(|state, _| state.keeps_connected = keeps_connected);
+
         let announce_jitter = f64::from(config.announce_jitter);
         let first_announcement = now + random.jittered(config.announce_interval, announce_jitter);
         Self {

@@ -46,6 +46,8 @@ pub(crate) struct CatalogState {
     /// One item for each known peer, at its next expiry or earlier.
     expiries: BinaryHeap<Reverse<(u64, PeerId)>>,
     admissions: PeerAdmissions,
+    /// True if a connection shows that a peer was not silent for `purge_after`, since it would end sooner.
+    pub(crate) keeps_connected: bool,
 }
 
 impl CatalogState {
@@ -58,6 +60,7 @@ impl CatalogState {
             capacity: CatalogCapacity::default(),
             expiries: BinaryHeap::new(),
             admissions: PeerAdmissions::default(),
+            keeps_connected: false,
         }
     }
 
@@ -320,6 +323,14 @@ impl CatalogState {
             self.expiries.pop();
             let Some(known) = self.known.get_mut(&peer) else { continue };
             if known.queued != Some(time) {
+                continue;
+            }
+
+            // It runs, so if its heartbeats are missing, they are refused since a clock is wrong.
+            if self.keeps_connected && known.is_met && known.entry().is_some() {
+                let recheck_at = now.saturating_add(span_micros(self.rules.interval(size)));
+                known.queued = Some(recheck_at);
+                self.expiries.push(Reverse((recheck_at, peer)));
                 continue;
             }
 
