@@ -52,6 +52,7 @@ impl<Req, Res, E> From<Caller<Req, Res, E>> for Stage<Req, Res, E> {
 
 impl<Req, Res, E> Stage<Req, Res, E> {
     /// Sets the most items that this source gives one handler at a time: at least 1, and 64 by default.
+    /// A handler gets fewer if it would not finish them within the timeout.
     #[must_use]
     pub fn with_concurrency(self, items: usize) -> Self {
         Self { concurrency: items.max(1), ..self }

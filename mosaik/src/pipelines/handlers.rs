@@ -1,58 +1,32 @@
 //! Assigns the waiting items of one stage to its handlers, without I/O.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use tokio::{sync::oneshot, time::Instant};
 
-use crate::{functions::AttemptError, id::PeerId, util::backoff::Backoff};
-
-/// The pauses of a handler that takes no items.
-const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
+use super::{
+    load::{Assignment, HandlerLoad},
+    retry::Blame,
+};
+use crate::{functions::AttemptError, id::PeerId};
 
 /// An item's request for a handler.
 pub(super) struct HandlerRequest {
     /// True if the item must have the handler to itself.
     pub(super) is_suspect: bool,
+    /// The number of its attempts in which the function may have run.
+    pub(super) runs: u32,
     /// The handlers at which it has failed. It goes there only if there is no other.
     pub(super) failed_at: Vec<PeerId>,
-    pub(super) assigned: oneshot::Sender<PeerId>,
-}
-
-struct HandlerLoad {
-    /// By the caller's preferences, where lower is better; `None` if it is no longer connected.
-    rank: Option<usize>,
-    calls: usize,
-    /// The most calls for now. It drops with a refusal, and then grows again.
-    limit: usize,
-    has_suspect: bool,
-    /// True if it was too busy for the latest call.
-    is_busy: bool,
-    /// The number of its latest assignment, so that idle handlers alternate.
-    last_assignment: u64,
-    /// The end of its pause, and the error that has caused it.
-    refusal: Option<(Instant, AttemptError)>,
-    pauses: Backoff,
-}
-
-impl HandlerLoad {
-    fn is_paused(&self, now: Instant) -> bool {
-        self.refusal.as_ref().is_some_and(|(until, _)| now < *until)
-    }
-
-    fn is_serving(&self) -> bool {
-        self.rank.is_some() && self.refusal.is_none()
-    }
-
-    fn takes(&self, request: &HandlerRequest) -> bool {
-        let must_be_idle = request.is_suspect || self.has_suspect;
-        self.rank.is_some() && self.calls < self.limit && (self.calls == 0 || !must_be_idle)
-    }
+    pub(super) assigned: oneshot::Sender<Assignment>,
 }
 
 /// The handlers of one stage, and the items that wait for one.
 pub(super) struct HandlerTable {
     /// The most calls at one handler.
     concurrency: usize,
+    /// The timeout of a call.
+    timeout: Duration,
     handlers: BTreeMap<PeerId, HandlerLoad>,
     /// By sequence number, so the oldest item goes first.
     waiting: BTreeMap<u64, HandlerRequest>,
@@ -61,9 +35,10 @@ pub(super) struct HandlerTable {
 }
 
 impl HandlerTable {
-    pub(super) const fn new(concurrency: usize) -> Self {
+    pub(super) const fn new(concurrency: usize, timeout: Duration) -> Self {
         Self {
             concurrency,
+            timeout,
             handlers: BTreeMap::new(),
             waiting: BTreeMap::new(),
             assignments: 0,
@@ -83,10 +58,8 @@ impl HandlerTable {
         }
 
         let mut connected = self.handlers.values().filter(|handler| handler.rank.is_some());
-        Some(match connected.find_map(|handler| handler.refusal.as_ref()) {
-            Some((_, error)) => error.to_string(),
-            None => "no reachable node serves it".into(),
-        })
+        let outage = connected.find_map(HandlerLoad::outage);
+        Some(outage.unwrap_or_else(|| "no reachable node serves it".into()))
     }
 
     /// Sets the connected handlers and their ranks, and raises the limits that refusals have lowered.
@@ -97,20 +70,9 @@ impl HandlerTable {
         }
 
         for (peer, rank) in connected {
-            let handler = self.handlers.entry(peer).or_insert(HandlerLoad {
-                rank: None,
-                calls: 0,
-                limit: self.concurrency,
-                has_suspect: false,
-                is_busy: false,
-                last_assignment: 0,
-                refusal: None,
-                pauses: PAUSES,
-            });
+            let handler = self.handlers.entry(peer).or_insert(HandlerLoad::new(self.concurrency));
             handler.rank = Some(rank);
-            if !handler.is_paused(now) {
-                handler.limit = handler.limit.saturating_mul(2).clamp(1, self.concurrency);
-            }
+            handler.raise_limit(self.concurrency, now);
         }
 
         self.handlers.retain(|_, handler| handler.rank.is_some() || handler.calls > 0);
@@ -122,40 +84,53 @@ impl HandlerTable {
         self.assign();
     }
 
-    /// Records the end of a call at a handler.
-    pub(super) fn release(&mut self, peer: PeerId, error: Option<&AttemptError>, now: Instant) {
-        let Some(handler) = self.handlers.get_mut(&peer) else { return };
-        handler.calls -= 1;
-        handler.has_suspect = false;
-        handler.is_busy = error == Some(&AttemptError::Busy);
-
-        match error {
-            Some(AttemptError::Busy) => handler.limit = handler.limit.min(handler.calls),
-            // Calls that were under way when the pause began say nothing new.
-            _ if handler.is_paused(now) => {}
-            Some(
-                error @ (AttemptError::Unavailable(_)
-                | AttemptError::Interrupted
-                | AttemptError::Lost),
-            ) => {
-                handler.limit = 0;
-                handler.refusal = Some((now + handler.pauses.pause(), error.clone()));
-            }
-            _ => {
-                handler.refusal = None;
-                handler.pauses.reset();
-            }
+    /// Takes back an assignment that has led to no call.
+    pub(super) fn withdraw(&mut self, assignment: Assignment) {
+        if let Some(handler) = self.handlers.get_mut(&assignment.peer) {
+            handler.end_call();
         }
-
         self.assign();
+    }
+
+    /// Records the end of a call at a handler.
+    pub(super) fn release(
+        &mut self,
+        assignment: Assignment,
+        call: Range<Instant>,
+        error: Option<&AttemptError>,
+    ) {
+        let Some(handler) = self.handlers.get_mut(&assignment.peer) else { return };
+        handler.end_call();
+        handler.record_refusal(error, call.end);
+        handler.record_progress(assignment, call, error, self.timeout);
+        self.assign();
+    }
+
+    /// Decides whose fault a panic or a timeout at this handler is, after its release.
+    pub(super) fn blame(&self, peer: PeerId, failed_at: &[PeerId]) -> Blame {
+        let Some(handler) = self.handlers.get(&peer) else { return Blame::Unknown };
+        let has_untried = self
+            .handlers
+            .iter()
+            .any(|(other, load)| *other != peer && load.is_serving() && !failed_at.contains(other));
+
+        if has_untried && (handler.is_broken() || !handler.has_responded) {
+            Blame::Handler
+        } else if handler.is_broken() {
+            Blame::Unknown
+        } else {
+            Blame::Item
+        }
     }
 
     /// Gives each waiting item the best handler with capacity, oldest first.
     fn assign(&mut self) {
+        self.probe();
+
         let mut next = 0;
         while let Some((&sequence, request)) = self.waiting.range(next..).next() {
             next = sequence + 1;
-            if !self.handlers.values().any(|handler| handler.takes(request)) {
+            if !self.handlers.values().any(|handler| handler.takes(request.is_suspect)) {
                 return;
             }
 
@@ -166,28 +141,46 @@ impl HandlerTable {
                 .any(|(peer, handler)| is_untried(peer) && handler.is_serving());
             let best = self
                 .handlers
-                .iter_mut()
+                .iter()
                 .filter(|(peer, handler)| {
-                    (is_untried(peer) || !has_untried) && handler.takes(request)
+                    (is_untried(peer) || !has_untried) && handler.takes(request.is_suspect)
                 })
                 .min_by_key(|(_, handler)| (handler.rank, handler.calls, handler.last_assignment));
 
             // Later items may have the handlers that this one avoids, but a suspect needs one to run empty.
-            let Some((peer, handler)) = best else {
-                if request.is_suspect {
-                    return;
-                }
-                continue;
-            };
-
-            if let Some(request) = self.waiting.remove(&sequence)
-                && request.assigned.send(*peer).is_ok()
-            {
-                self.assignments += 1;
-                handler.calls += 1;
-                handler.has_suspect = request.is_suspect;
-                handler.last_assignment = self.assignments;
+            match best {
+                Some((&peer, _)) => self.give(sequence, peer),
+                None if request.is_suspect => return,
+                None => {}
             }
+        }
+    }
+
+    /// Gives one item to a broken handler whose pause has ended.
+    fn probe(&mut self) {
+        let Some(now) = self.updated_at else { return };
+        let has_serving = self.handlers.values().any(HandlerLoad::is_serving);
+        let due = self.handlers.iter().find(|(_, load)| load.is_due_for_probe(has_serving, now));
+        let Some((&peer, _)) = due else { return };
+
+        // The items take turns, so that bad ones do not make a sound handler look broken for good, and no
+        // good one uses up its `retry_for`.
+        let freshest = self.waiting.iter().min_by_key(|(_, request)| request.runs);
+        if let Some((&sequence, request)) = freshest
+            && (request.runs == 0 || !has_serving)
+        {
+            self.give(sequence, peer);
+        }
+    }
+
+    fn give(&mut self, sequence: u64, peer: PeerId) {
+        let Some(request) = self.waiting.remove(&sequence) else { return };
+        let Some(handler) = self.handlers.get_mut(&peer) else { return };
+
+        let assignment = Assignment { peer, sequence, calls: handler.calls + 1 };
+        if request.assigned.send(assignment).is_ok() {
+            self.assignments += 1;
+            handler.begin_call(request.is_suspect, self.assignments);
         }
     }
 }
@@ -202,50 +195,72 @@ mod tests {
         SecretKey::from_bytes(&[seed; 32]).public()
     }
 
+    const TIMEOUT: Duration = Duration::from_secs(30);
+
+    /// Returns a table whose handlers, given by seed and rank, have each responded at once.
+    fn table(concurrency: usize, handlers: &[(u8, usize)]) -> HandlerTable {
+        let mut table = HandlerTable::new(concurrency, TIMEOUT);
+        let connected = handlers.iter().map(|&(seed, rank)| (peer(seed), rank));
+        table.update(connected.collect(), Instant::now());
+
+        let first_calls = Vec::from_iter(
+            (0..handlers.len() as u64)
+                .map(|sequence| request(&mut table, sequence, false).try_recv().unwrap()),
+        );
+        first_calls.into_iter().for_each(|call| respond(&mut table, call));
+        table
+    }
+
     fn request(
         table: &mut HandlerTable,
         sequence: u64,
         is_suspect: bool,
-    ) -> oneshot::Receiver<PeerId> {
+    ) -> oneshot::Receiver<Assignment> {
         let (assigned, handler) = oneshot::channel();
-        table.request(sequence, HandlerRequest { is_suspect, failed_at: Vec::new(), assigned });
+        let request = HandlerRequest { is_suspect, runs: 0, failed_at: Vec::new(), assigned };
+        table.request(sequence, request);
         handler
+    }
+
+    fn respond(table: &mut HandlerTable, call: Assignment) {
+        let now = Instant::now();
+        table.release(call, now..now, None);
     }
 
     #[test]
     fn oldest_items_fill_the_preferred_handler_first() {
-        let mut table = HandlerTable::new(2);
+        let mut table = table(2, &[(1, 9), (2, 0)]);
+        table.handlers.values_mut().for_each(|handler| handler.rank = None);
         let requests = [4, 3, 2, 1, 0].map(|sequence| request(&mut table, sequence, false));
         table.update(vec![(peer(1), 9), (peer(2), 0)], Instant::now());
 
         let expected = [None, Some(1), Some(1), Some(2), Some(2)].map(|seed| seed.map(peer));
-        assert_eq!(requests.map(|mut request| request.try_recv().ok()), expected);
+        assert_eq!(requests.map(|mut request| Some(request.try_recv().ok()?.peer)), expected);
     }
 
     #[test]
     fn retry_that_waits_for_another_handler_holds_no_item_back() {
-        let mut table = HandlerTable::new(1);
-        table.update(vec![(peer(1), 0), (peer(2), 1)], Instant::now());
-        let _hanging = request(&mut table, 0, false);
+        let mut table = table(1, &[(1, 0), (2, 1)]);
+        let hanging = request(&mut table, 0, false).try_recv().unwrap();
 
         let (assigned, mut retry) = oneshot::channel();
-        table.request(1, HandlerRequest { is_suspect: false, failed_at: vec![peer(2)], assigned });
-        assert_eq!(request(&mut table, 2, false).try_recv(), Ok(peer(2)));
+        let failed_at = vec![peer(2)];
+        table.request(1, HandlerRequest { is_suspect: false, runs: 1, failed_at, assigned });
+        assert_eq!(request(&mut table, 2, false).try_recv().unwrap().peer, peer(2));
 
-        table.release(peer(1), None, Instant::now());
-        assert_eq!(retry.try_recv(), Ok(peer(1)));
+        respond(&mut table, hanging);
+        assert_eq!(retry.try_recv().unwrap().peer, peer(1));
     }
 
     #[test]
     fn suspect_has_its_handler_to_itself() {
-        let mut table = HandlerTable::new(64);
-        table.update(vec![(peer(1), 0)], Instant::now());
+        let mut table = table(64, &[(1, 0)]);
         let mut requests = [0, 1, 2].map(|sequence| request(&mut table, sequence, sequence == 1));
 
         for running in 0..3 {
-            let assigned = requests.each_mut().map(|request| request.try_recv().is_ok());
-            assert_eq!(assigned, [0, 1, 2].map(|sequence| sequence == running));
-            table.release(peer(1), None, Instant::now());
+            let assigned = requests.each_mut().map(|request| request.try_recv().ok());
+            assert_eq!(assigned.map(|call| call.is_some()), [0, 1, 2].map(|at| at == running));
+            respond(&mut table, assigned[running].unwrap());
         }
     }
 }

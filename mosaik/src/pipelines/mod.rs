@@ -10,6 +10,7 @@ mod end;
 mod error;
 mod handle;
 mod handlers;
+mod load;
 mod report;
 mod retry;
 mod source;

@@ -9,6 +9,17 @@ const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_s
 /// The number of panics, and of lost handlers, with which an item fails.
 const MAX_CRASHES: u32 = 3;
 
+/// The party at fault for a panic or a timeout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Blame {
+    /// The handler finishes other items, or has had none.
+    Item,
+    /// The handler finishes nothing, and the item has another one to go to.
+    Handler,
+    /// No handler finishes anything. That looks the same if all items are bad.
+    Unknown,
+}
+
 /// The failed attempts of one item at one stage.
 pub(super) struct Retries {
     /// The rest of `retry_for`. The wait for a handler does not count.
@@ -16,13 +27,21 @@ pub(super) struct Retries {
     pauses: Backoff,
     panics: u32,
     lost_handlers: u32,
+    has_timed_out: bool,
     /// The number of attempts in which the function may have run.
     pub(super) runs: u32,
 }
 
 impl Retries {
     pub(super) const fn new(retry_for: Duration) -> Self {
-        Self { time_left: retry_for, pauses: PAUSES, panics: 0, lost_handlers: 0, runs: 0 }
+        Self {
+            time_left: retry_for,
+            pauses: PAUSES,
+            panics: 0,
+            lost_handlers: 0,
+            has_timed_out: false,
+            runs: 0,
+        }
     }
 
     /// Returns true if the next lost handler fails the item, which therefore must run alone.
@@ -36,15 +55,16 @@ impl Retries {
         stage: &str,
         error: &AttemptError,
         time: Duration,
+        blame: Blame,
     ) -> Result<Duration, ItemFailure> {
         use AttemptError::{
-            Busy, Interrupted, Lost, NoResult, Panicked, Returned, Unavailable, Unsupported,
+            Busy, CutItem, CutResponse, Interrupted, Lost, NoResult, Panicked, Returned, TimedOut,
+            Unavailable, Unsupported,
         };
 
-        self.runs = self
-            .runs
-            .saturating_add(u32::from(!matches!(error, Busy | Unavailable(_) | Unsupported(_))));
-        self.panics += u32::from(*error == Panicked);
+        let has_run = !matches!(error, Busy | Unavailable(_) | Unsupported(_) | CutItem(_));
+        self.runs = self.runs.saturating_add(u32::from(has_run));
+        self.panics += u32::from(*error == Panicked && blame == Blame::Item);
         self.lost_handlers += u32::from(*error == Lost);
 
         match error {
@@ -52,15 +72,21 @@ impl Retries {
                 Err(ItemFailure::HandlersLost { stage: stage.into() })
             }
             Lost | Busy | Unavailable(_) | Interrupted => Ok(Duration::ZERO),
+            Panicked | TimedOut if blame == Blame::Handler => Ok(Duration::ZERO),
             Panicked if self.panics == MAX_CRASHES => {
                 Err(ItemFailure::Panicked { stage: stage.into() })
             }
-            Panicked => Ok(self.pauses.pause()),
-            Unsupported(error) | Returned(error) | NoResult(error) => {
+            Panicked if blame == Blame::Item => Ok(self.pauses.pause()),
+            CutItem(_) | CutResponse(_) => Ok(self.pauses.pause()),
+            // The source may have given the handler too many items at once.
+            TimedOut if !std::mem::replace(&mut self.has_timed_out, true) => {
+                Ok(self.pauses.pause())
+            }
+            Panicked | TimedOut | Unsupported(_) | Returned(_) | NoResult(_) => {
                 if time >= self.time_left {
                     return Err(ItemFailure::RetriesExhausted {
                         stage: stage.into(),
-                        error: error.clone(),
+                        error: error.to_string(),
                     });
                 }
                 self.time_left -= time;
@@ -69,8 +95,11 @@ impl Retries {
         }
     }
 
-    pub(super) const fn on_pause(&mut self, pause: Duration) {
-        self.time_left = self.time_left.saturating_sub(pause);
+    /// Counts the pause after an error, unless the item only waits for other types.
+    pub(super) const fn on_pause(&mut self, error: &AttemptError, pause: Duration) {
+        if !matches!(error, AttemptError::CutItem(_) | AttemptError::CutResponse(_)) {
+            self.time_left = self.time_left.saturating_sub(pause);
+        }
     }
 }
 
@@ -88,7 +117,7 @@ mod tests {
                 AttemptError::Interrupted,
             ] {
                 assert_eq!(
-                    retries.on_error("check", &error, Duration::from_secs(60)),
+                    retries.on_error("check", &error, Duration::from_secs(60), Blame::Item),
                     Ok(Duration::ZERO)
                 );
             }

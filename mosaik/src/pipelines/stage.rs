@@ -18,6 +18,7 @@ use tokio::{
 use super::{
     ItemFailure, StageReport,
     handlers::{HandlerRequest, HandlerTable},
+    load::Assignment,
     retry::Retries,
     source::Item,
     window::ItemProgress,
@@ -49,7 +50,7 @@ pub(super) struct StageRunner {
 
 impl StageRunner {
     pub(super) fn new(caller: StageCaller, position: usize, concurrency: usize) -> Arc<Self> {
-        let handlers = Mutex::new(HandlerTable::new(concurrency));
+        let handlers = Mutex::new(HandlerTable::new(concurrency, caller.timeout()));
         Arc::new(Self {
             caller,
             position,
@@ -95,9 +96,10 @@ impl StageRunner {
                 attempt: retries.runs.saturating_add(1),
                 is_suspect: retries.is_suspect(),
             };
-            let peer = self.wait_for_handler(attempt, failed_at.clone()).await?;
+            let assignment = self.wait_for_handler(attempt, failed_at.clone()).await?;
+            let peer = assignment.peer;
             if let Some(memory_freed) = item.wait_for_memory() {
-                self.handlers.lock().release(peer, None, Instant::now());
+                self.handlers.lock().withdraw(assignment);
                 memory_freed.await.or(Err(ItemFailure::Stopped))?;
                 continue;
             }
@@ -106,8 +108,14 @@ impl StageRunner {
             let started = Instant::now();
             // Boxed, since the future is large and most items of a full window are not in a call.
             let response = Box::pin(self.caller.call(peer, &request, attempt)).await;
-            self.handlers.lock().release(peer, response.as_ref().err(), Instant::now());
+            let call = started..Instant::now();
+            self.handlers.lock().release(assignment, call, response.as_ref().err());
 
+            // The response of the end goes only into the receipt.
+            let response = match response {
+                Ok(response) if !is_end => response.check_whole().map(|()| response),
+                other => other,
+            };
             let bytes = response.as_ref().map_or(0, StageResponse::bytes);
             let Err(error) = response.and_then(&mut *read) else {
                 item.set_progress(ItemProgress { stage: self.position + 1, error: None });
@@ -116,7 +124,8 @@ impl StageRunner {
                 return Ok(());
             };
 
-            let pause = retries.on_error(self.caller.name(), &error, started.elapsed());
+            let blame = self.handlers.lock().blame(peer, &failed_at);
+            let pause = retries.on_error(self.caller.name(), &error, started.elapsed(), blame);
             item.set_in_doubt(is_end && retries.runs > 0);
             let pause = source.node.random.jittered(pause?, 0.5);
 
@@ -127,7 +136,7 @@ impl StageRunner {
                 }
                 failed_at.push(peer);
 
-                retries.on_pause(pause);
+                retries.on_pause(&error, pause);
                 item.set_progress(ItemProgress {
                     stage: self.position,
                     error: Some(error.to_string()),
@@ -144,11 +153,16 @@ impl StageRunner {
         &self,
         attempt: ItemAttempt,
         failed_at: Vec<PeerId>,
-    ) -> Result<PeerId, ItemFailure> {
+    ) -> Result<Assignment, ItemFailure> {
         self.update_if_stale();
 
         let (assigned, handler) = oneshot::channel();
-        let request = HandlerRequest { is_suspect: attempt.is_suspect, failed_at, assigned };
+        let request = HandlerRequest {
+            is_suspect: attempt.is_suspect,
+            runs: attempt.attempt - 1,
+            failed_at,
+            assigned,
+        };
         {
             let mut handlers = self.handlers.lock();
             let had_waiting = handlers.has_waiting();

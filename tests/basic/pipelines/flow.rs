@@ -112,16 +112,6 @@ async fn sources_and_callers_share_a_handler_at_its_concurrency(nodes: [Network;
 }
 
 #[mosaik::network_test(sim)]
-async fn handler_gets_64_items_at_a_time(nodes: [Network; 4]) {
-    let handler = check::serve_with(&nodes[0], |_, _| std::future::pending()).unwrap();
-    let (_members, pipeline) = start(&nodes).await;
-
-    submit(&pipeline, 0..200).await;
-    sleep(secs(2)).await;
-    assert_eq!(handler.stats().inflight(), 64);
-}
-
-#[mosaik::network_test(sim)]
 async fn stage_sees_the_id_the_attempt_and_the_trace(nodes: [Network; 4]) {
     let seen = Shared::default();
     let log = seen.clone();

@@ -6,6 +6,8 @@ mod bad_items;
 mod flow;
 mod outages;
 mod stopping;
+mod strain;
+mod versions;
 
 use std::{
     ops::Range,

@@ -112,7 +112,13 @@ impl CallerState {
         resolution.map_or(HandlerVersion::Same, HandlerVersion::Other)
     }
 
-    pub(super) fn prepare(&self, request: &Bytes, version: &HandlerVersion) -> PreparedRequest {
+    /// Converts a request for a handler's version. The item of a pipeline must lose no value by that.
+    pub(super) fn prepare(
+        &self,
+        request: &Bytes,
+        version: &HandlerVersion,
+        is_item: bool,
+    ) -> PreparedRequest {
         let inquiry = PreparedRequest::new(NO_TYPES, Bytes::new());
         let Resolution { digest, conversions } = match version {
             HandlerVersion::Same => return PreparedRequest::new(self.layout_id, request.clone()),
@@ -120,11 +126,17 @@ impl CallerState {
             HandlerVersion::Other(resolution) => &**resolution,
         };
 
+        let fidelity = if is_item { Fidelity::Lossless } else { self.fidelity };
         let reason = match conversions {
-            Ok(conversions) => match conversions.convert_request(request, self.fidelity) {
+            Ok(conversions) => match conversions.convert_request(request, fidelity) {
                 Ok(body) => {
                     let conversions = Some(conversions.clone());
                     return PreparedRequest { conversions, ..PreparedRequest::new(*digest, body) };
+                }
+                Err(reason)
+                    if is_item && conversions.convert_request(request, Fidelity::Lossy).is_ok() =>
+                {
+                    HandlerSkipReason::Lossy(reason)
                 }
                 Err(reason) => HandlerSkipReason::Unsupported(reason),
             },
@@ -211,6 +223,17 @@ pub(super) struct ResponseDecoder {
 }
 
 impl ResponseDecoder {
+    /// Returns the part of a response that [`Self::decode`] drops, since this node's type lacks it.
+    pub(super) fn dropped_part(&self, value: &[u8]) -> Option<Box<str>> {
+        let conversion = &self.conversions.as_ref()?.response;
+        if conversion.limits().is_empty() {
+            return None;
+        }
+
+        let error = convert(conversion, value, Fidelity::Lossless).err()?;
+        convert(conversion, value, Fidelity::Lossy).is_ok().then(|| error.needs())
+    }
+
     pub(super) fn decode<T: Sent>(
         &self,
         kind: CallResponseKind,

@@ -159,6 +159,8 @@ pub(super) enum HandlerSkipReason {
     OtherTypes(String),
     /// The handler's version cannot take this request. The text says why.
     Unsupported(String),
+    /// The handler's version would drop a part of a pipeline's item. The text names it.
+    Lossy(String),
     /// The most calls are open at that peer.
     Full,
     Unreachable(Box<dyn StdError + Send + Sync>),
@@ -169,7 +171,9 @@ impl From<HandlerSkipReason> for Failure {
         match missed {
             HandlerSkipReason::Refused(reason) => Self::Rejected(reason),
             HandlerSkipReason::OtherTypes(difference) => Self::OtherTypes(difference),
-            HandlerSkipReason::Unsupported(reason) => Self::Unsupported(reason),
+            HandlerSkipReason::Unsupported(reason) | HandlerSkipReason::Lossy(reason) => {
+                Self::Unsupported(reason)
+            }
             HandlerSkipReason::Full => Self::Rejected(CloseReason::NoCapacity),
             HandlerSkipReason::Unreachable(error) => Self::Transport(error),
         }
@@ -361,7 +365,7 @@ impl CallerState {
         while type_exchanges <= MAX_TYPE_EXCHANGES {
             let has_layouts = link.supports(Capability::CallTypes);
             let request = match has_layouts {
-                true => self.prepare(request, &version),
+                true => self.prepare(request, &version, search.item.is_some()),
                 false => PreparedRequest::new(prefix(&self.types), request.clone()),
             };
             let Some(permit) = link.reserve_call() else {

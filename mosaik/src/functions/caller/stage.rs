@@ -48,12 +48,20 @@ pub(crate) enum AttemptError {
     /// The handler cannot read this item. The function has not run.
     #[error("{0}")]
     Unsupported(String),
+    /// The handler's types would drop a value of this item. The function has not run.
+    #[error("the handler's types would cut the item: {0}; upgrade the handler")]
+    CutItem(String),
+    /// This node's types would drop a value of the response.
+    #[error("this node's types would cut the response: it needs {0}; upgrade the source")]
+    CutResponse(String),
     /// The function's own error.
     #[error("{0}")]
     Returned(String),
-    /// The function has timed out, or its response is unreadable.
+    /// The function's response is unreadable.
     #[error("{0}")]
     NoResult(String),
+    #[error("the call has exceeded the function's `timeout`")]
+    TimedOut,
     #[error("the handler has panicked, or could not send its response")]
     Panicked,
     /// The handler or its connection was closed on purpose during the call.
@@ -70,7 +78,7 @@ impl AttemptError {
     }
 
     fn of_skip(reason: HandlerSkipReason) -> Self {
-        use HandlerSkipReason::{Full, OtherTypes, Refused, Unreachable, Unsupported};
+        use HandlerSkipReason::{Full, Lossy, OtherTypes, Refused, Unreachable, Unsupported};
 
         match reason {
             Full | Refused(CloseReason::HandlerBusy | CloseReason::NoCapacity) => Self::Busy,
@@ -78,6 +86,7 @@ impl AttemptError {
                 Self::Unsupported("the handler's types cannot read the item".into())
             }
             Unsupported(reason) => Self::Unsupported(reason),
+            Lossy(reason) => Self::CutItem(reason),
             Refused(reason) => Self::Unavailable(format!("the handler refuses: {reason}")),
             OtherTypes(difference) => {
                 Self::Unavailable(format!("the handler has other types: {difference}"))
@@ -100,9 +109,7 @@ impl AttemptError {
                 Self::Interrupted
             }
             RequestError::Refused(HandlerFailure) => Self::Panicked,
-            RequestError::TimedOut | RequestError::Refused(Timeout) => {
-                Self::NoResult("the call has exceeded the function's `timeout`".into())
-            }
+            RequestError::TimedOut | RequestError::Refused(Timeout) => Self::TimedOut,
             error => Self::NoResult(error.to_string()),
         }
     }
@@ -114,6 +121,17 @@ pub(crate) struct StageResponse(ResponseDecoder, Bytes);
 impl StageResponse {
     pub(crate) fn bytes(&self) -> usize {
         self.1.len()
+    }
+
+    /// Fails if decoding would drop a value that the next step may need.
+    pub(crate) fn check_whole(&self) -> Result<(), AttemptError> {
+        let Some((CallResponseKind::Done, value)) = CallResponseKind::split(&self.1) else {
+            return Ok(());
+        };
+        match self.0.dropped_part(value) {
+            Some(part) => Err(AttemptError::CutResponse(shown(part.into()))),
+            None => Ok(()),
+        }
     }
 
     pub(crate) fn decode<Res: Sent, E: Sent + Debug>(self) -> Result<Res, AttemptError> {
@@ -154,6 +172,10 @@ impl StageCaller {
 
     pub(crate) fn name(&self) -> &str {
         &self.core.name
+    }
+
+    pub(crate) fn timeout(&self) -> Duration {
+        self.core.call_timeout.min(LONGEST_CALL)
     }
 
     /// Returns true if not every peer may see the function's errors.
@@ -251,7 +273,7 @@ impl StageCaller {
         let mut search = Search::of_item(item, trace::context_for(&span));
 
         // A running handler reports a timeout itself. Waiting for that tells it from a killed one.
-        let deadline = Instant::now() + core.call_timeout.min(LONGEST_CALL);
+        let deadline = Instant::now() + self.timeout();
         let attempt = core.attempt(&handler, request, &mut search, deadline).instrument(span);
         let mut access = HandlerAccess::watch(peer, &core.validators, &functions.discovery);
         let outcome = tokio::select! {
