@@ -81,6 +81,36 @@ async fn put_and_del_need_confirmation_to_discard_a_value() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn put_stores_a_long_number_exactly_or_refuses_it() {
+    #[mosaik::data]
+    #[derive(Clone, Debug, PartialEq)]
+    struct Account {
+        #[serde(with = "mosaik::primitives::json")]
+        balance: rust_decimal::Decimal,
+        wei: u128,
+    }
+
+    let name = unique_name();
+    let node = named(&name, "ada").await;
+    let run = |words: &str| observing(&name, &node, words);
+    let accounts = Map::<u8, Account>::new(&node, "accounts");
+    within(secs(30), "the map", accounts.when().online()).await;
+
+    let amount = "1234.123456789012345678";
+    let bare = format!(r#"put accounts 1 {{"balance":{amount},"wei":1}}"#);
+    fails(&mut run(&bare), &format!("`value.balance` travels as JSON, which would round {amount}"))
+        .await;
+    assert!(accounts.is_empty());
+
+    let account = Account { balance: amount.parse().unwrap(), wei: 25 * 10_u128.pow(18) + 1 };
+    accounts.insert(1, account.clone()).await.unwrap();
+    let printed = succeeds(&mut run("get accounts 1")).await;
+    let value = &printed[printed.find('{').unwrap()..=printed.rfind('}').unwrap()];
+    succeeds(run("put accounts 2").arg(value)).await;
+    assert_eq!(accounts.get(&2), Some(account));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_groups_of_a_node_are_saved_and_restored_under_a_new_key() {
     let directory = tempfile::tempdir().unwrap();
     let start = async |key: &str| {

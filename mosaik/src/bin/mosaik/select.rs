@@ -245,7 +245,7 @@ pub fn too_old(observer: &Observer, peer: &PeerId) -> String {
 /// Reads JSON. Any other word is text, which also fits a number or a `bool`.
 pub fn value(text: &str) -> anyhow::Result<DynamicValue> {
     if text == "null" || text.trim_start().starts_with(['{', '[', '"']) {
-        return serde_json::from_str(text).with_context(|| format!("`{text:.80}` is not JSON"));
+        return text.parse().with_context(|| format!("`{text:.80}` is not JSON"));
     }
     Ok(DynamicValue::Text(text.to_owned()))
 }

@@ -1,6 +1,7 @@
 //! Values of types that this program was not compiled with, read and written by their schemas.
 
 mod forms;
+mod parse;
 mod read;
 mod select;
 #[cfg(test)]
@@ -59,6 +60,8 @@ pub enum DynamicValue {
     Unsigned(u128),
     /// A finite floating-point number.
     Float(f64),
+    /// A number in JSON text that none of the above holds exactly. It is serialized as text.
+    LongNumber(String),
     /// A string, a `char`, bytes, or a variant without content.
     Text(String),
     /// A sequence, a tuple or an array.
@@ -68,6 +71,19 @@ pub enum DynamicValue {
 }
 
 impl DynamicValue {
+    /// Returns a number in the value that `serde_json` would round or refuse.
+    #[must_use]
+    pub fn number_beyond_json(&self) -> Option<&Self> {
+        match self {
+            Self::LongNumber(_) => Some(self),
+            Self::Negative(number) => i64::try_from(*number).is_err().then_some(self),
+            Self::Unsigned(number) => u64::try_from(*number).is_err().then_some(self),
+            Self::List(items) => items.iter().find_map(Self::number_beyond_json),
+            Self::Object(fields) => fields.iter().find_map(|(_, value)| value.number_beyond_json()),
+            Self::Null | Self::Bool(_) | Self::Float(_) | Self::Text(_) => None,
+        }
+    }
+
     fn integer(number: i128) -> Self {
         u128::try_from(number).map_or(Self::Negative(number), Self::Unsigned)
     }
@@ -86,6 +102,7 @@ impl fmt::Display for DynamicValue {
             Self::Negative(number) => write!(f, "{number}"),
             Self::Unsigned(number) => write!(f, "{number}"),
             Self::Float(number) => write!(f, "{number:?}"),
+            Self::LongNumber(digits) => f.write_str(digits),
             Self::Text(text) => quote(text, f),
             Self::List(items) => {
                 f.write_char('[')?;
@@ -130,7 +147,7 @@ impl Serialize for DynamicValue {
             Self::Negative(number) => serializer.serialize_i128(*number),
             Self::Unsigned(number) => serializer.serialize_u128(*number),
             Self::Float(number) => serializer.serialize_f64(*number),
-            Self::Text(text) => serializer.serialize_str(text),
+            Self::Text(text) | Self::LongNumber(text) => serializer.serialize_str(text),
             Self::List(items) => serializer.collect_seq(items),
             Self::Object(fields) => {
                 serializer.collect_map(fields.iter().map(|(name, value)| (name, value)))
@@ -139,7 +156,7 @@ impl Serialize for DynamicValue {
     }
 }
 
-/// Reads a self-describing format, such as JSON.
+/// Reads a self-describing format. Use [`str::parse`] for JSON, because `serde_json` rounds long numbers.
 impl<'de> Deserialize<'de> for DynamicValue {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         deserializer.deserialize_any(DynamicValueVisitor)

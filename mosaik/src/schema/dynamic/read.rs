@@ -149,7 +149,7 @@ impl<'a> ValueReader<'a> {
     fn json(&mut self) -> Result<DynamicValue> {
         let text: String = self.take()?;
         self.spend(text.len().saturating_mul(size_of::<DynamicValue>()))?;
-        serde_json::from_str(&text).map_err(DecodeError::custom)
+        text.parse().map_err(DecodeError::custom)
     }
 
     fn spend(&mut self, bytes: usize) -> Result<()> {

@@ -34,7 +34,7 @@ impl Schema {
     /// Encodes a value as the type that this schema describes.
     ///
     /// It accepts what [`Schema::decode`] yields. Optional fields may be left out, numbers may be
-    /// text (for those beyond 64 bits), and bytes may be a list of numbers.
+    /// text, and bytes may be a list of numbers.
     ///
     /// # Errors
     /// [`ShapeError`] names the first part that does not fit.
@@ -168,6 +168,11 @@ impl<'a> ValueWriter<'a> {
             (Shape::Named(index), _) => {
                 match parts.types.get(*index as usize).map(|ty| &ty.content) {
                     Some(content) if content.is_json() => {
+                        if let Some(number) = value.number_beyond_json() {
+                            return self.refuse(format!(
+                                "travels as JSON, which would round {number}; put a decimal in quotes"
+                            ));
+                        }
                         self.put(canonical_text(value).ok()).map_or_else(|| misfit(self), Ok)?;
                     }
                     Some(Content::Newtype(inner)) => self.value(inner, value)?,

@@ -16,6 +16,7 @@ use anyhow::{Context, bail, ensure};
 use mosaik::{
     PeerId, SecretKey, UniqueId,
     discovery::PeerEntry,
+    inspect::DynamicValue,
     private::command::{read_key_file, span},
     tickets::{ChronoDuration, Expiration, JwtTicketBuilder, TicketValidator},
 };
@@ -79,6 +80,9 @@ pub struct IssueArgs {
 
 fn claim(text: &str) -> Result<(String, Value), &'static str> {
     let (name, value) = text.split_once('=').ok_or("expected NAME=VALUE")?;
+    if value.parse::<DynamicValue>().is_ok_and(|json| json.number_beyond_json().is_some()) {
+        return Err("JSON would round a number in it; put that in double quotes");
+    }
     Ok((name.to_owned(), serde_json::from_str(value).unwrap_or_else(|_| value.into())))
 }
 
