@@ -17,30 +17,30 @@
 
 mod exact;
 pub(super) mod features;
+mod scope;
 mod unique_keys;
 
 use std::{
     any::type_name,
     collections::BTreeSet,
+    fmt::Display,
     ops::{Deref, DerefMut},
-    panic::catch_unwind,
 };
 
 use serde::{
     Deserialize, Deserializer, Serialize, Serializer,
     de::{self, DeserializeOwned},
 };
-use serde_json::json;
 
-pub(super) use self::exact::ROUNDED_DECIMAL;
+pub(crate) use self::scope::as_state;
+pub(super) use self::scope::texts_of;
 use self::{
     exact::{ExactJson, JsonLoss},
     unique_keys::UniqueKeys,
 };
 use super::{
     codec::explained,
-    reflect::{TEXTS, is_tracer, json_sample},
-    symmetry::ShapeChecker,
+    reflect::{is_tracer, json_sample},
 };
 use crate::util::sync::Mutex;
 
@@ -65,7 +65,8 @@ pub struct Json<T>(pub T);
 /// Writes a value as JSON text with sorted keys and hash sets. A format for people gets the value itself.
 ///
 /// # Errors
-/// If [`serde_json::to_value`] refuses the value, or an object in it has a key twice.
+/// If [`serde_json::to_value`] refuses the value, an object in it has a key twice, or JSON would
+/// [change it](crate::guide::types#limits-of-json).
 pub fn serialize<T: Serialize + ?Sized, S: Serializer>(
     value: &T,
     out: S,
@@ -74,27 +75,35 @@ pub fn serialize<T: Serialize + ?Sized, S: Serializer>(
         return value.serialize(out);
     }
 
+    let name = type_name::<T>();
     let refuse =
-        |error| explained(format!("a `{}` cannot be carried as JSON: {error}", type_name::<T>()));
+        |cause: &dyn Display| explained(format!("a `{name}` cannot be carried as JSON: {cause}"));
     let text = canonical_text(value);
+    let loss = exact::take_loss();
+    let text = text.map_err(|error| refuse(&error))?;
 
-    let is_sample = type_name::<S>() == type_name::<ShapeChecker<'_>>();
-    match exact::take_loss() {
-        Some(JsonLoss::Digits) if is_sample => {
-            return Err(serde::ser::Error::custom(ROUNDED_DECIMAL));
-        }
-        Some(loss) => log_loss(type_name::<T>(), loss.message()),
+    match loss {
+        Some(loss) if loss == JsonLoss::HiddenDigits || scope::is_state() => log_loss(name, loss),
+        Some(loss) => return Err(refuse(&loss.message())),
         None => {}
     }
-    JsonText { mosaik_json: text.map_err(refuse)? }.serialize(out)
+    scope::record(&text);
+    JsonText { mosaik_json: text }.serialize(out)
 }
 
-/// No sample may have shown it. An error would then end the snapshots of a group that goes on.
-fn log_loss(name: &'static str, loss: &'static str) {
-    static LOGGED: Mutex<BTreeSet<(&str, &str)>> = Mutex::new(BTreeSet::new());
-    let is_new = LOGGED.lock().insert((name, loss));
-    if is_new {
-        tracing::error!("in a `{name}`, {loss}");
+/// Logs a loss that cannot be refused, once for each type.
+fn log_loss(name: &'static str, loss: JsonLoss) {
+    static LOGGED: Mutex<BTreeSet<(&str, JsonLoss)>> = Mutex::new(BTreeSet::new());
+    if !LOGGED.lock().insert((name, loss)) {
+        return;
+    }
+
+    match loss {
+        JsonLoss::HiddenDigits => tracing::warn!("in a `{name}`, {}", loss.message()),
+        _ => tracing::error!(
+            "a state has a value that JSON changes: in a `{name}`, {}",
+            loss.message()
+        ),
     }
 }
 
@@ -111,23 +120,9 @@ pub fn deserialize<'de, T: DeserializeOwned, D: Deserializer<'de>>(
 
     let text = JsonText::deserialize(input)?.mosaik_json;
     match is_tracer::<D>() {
-        true => match json_sample() {
-            Some(sample) => Ok(sample_with_decimal().unwrap_or(sample)),
-            None => Err(de::Error::custom("the type refuses all samples")),
-        },
+        true => json_sample().ok_or_else(|| de::Error::custom("the type refuses all samples")),
         false => features::read(&text).map_err(de::Error::custom),
     }
-}
-
-/// Fills an option, list or map of decimals. An empty one would not show that they are rounded.
-fn sample_with_decimal<T: DeserializeOwned>() -> Option<T> {
-    if !type_name::<T>().contains("rust_decimal::") {
-        return None;
-    }
-
-    let maps = TEXTS.iter().map(|key| json!({ *key: 1 }));
-    let mut samples = [json!(1), json!([1])].into_iter().chain(maps);
-    samples.find_map(|sample| catch_unwind(|| T::deserialize(&sample).ok()).ok()?)
 }
 
 /// For `deserialize_with` in the previous declaration of a migration: reads a field that was stored
@@ -150,6 +145,9 @@ where
 }
 
 pub(super) fn canonical_text<T: Serialize + ?Sized>(value: &T) -> serde_json::Result<String> {
+    // That of a value which has failed or panicked.
+    exact::take_loss();
+
     serde_json::from_str::<UniqueKeys>(&serde_json::to_string(value)?)?;
     let mut value = serde_json::to_value(ExactJson(value))?;
     // Any crate of the program may turn on `preserve_order`.

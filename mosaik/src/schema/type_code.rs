@@ -64,9 +64,10 @@ impl TypeCode {
 
     /// Decodes a value, and encodes it again.
     pub(super) fn rewrite(&self, bytes: &[u8]) -> Option<BytesMut> {
-        self.decode(bytes).ok()?;
+        let mut decoder = BoundedDecoder::new(bytes);
         let mut again = None;
-        (self.read)(&mut BoundedDecoder::new(bytes), &mut |value| again = written(value)).ok()?;
+        (self.read)(&mut decoder, &mut |value| again = written(value)).ok()?;
+        decoder.finish().ok()?;
         again
     }
 

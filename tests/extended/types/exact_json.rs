@@ -1,4 +1,4 @@
-//! JSON that would depend on a hasher, or on the features of another crate.
+//! JSON that would not be read back as it was written, or would depend on a hasher.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -6,44 +6,81 @@ use mosaik::{
     Network,
     collections::Cell,
     primitives::{encoding::encode, json::Json},
+    testing::assert_no_divergence,
 };
-use mosaik_tests::node_log::NodeLog;
-use serde_json::{json, value::RawValue};
+use serde_json::{Value, json, value::RawValue};
 
-/// Stands for that crate with `serde-float`, which would hold for all tests.
-mod rust_decimal {
-    #[derive(Clone, serde::Serialize, serde::Deserialize)]
-    #[serde(transparent)]
-    pub struct Decimal(pub f64);
+use super::{assert_has, key, soon};
+
+/// A transparent wrapper of a decimal under `serde-float`, which would hold for all tests.
+#[derive(Clone, Debug, PartialEq, serde::Deserialize)]
+#[serde(transparent)]
+struct Money(rust_decimal::Decimal);
+
+impl serde::Serialize for Money {
+    fn serialize<S: serde::Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        out.serialize_f64(self.0.try_into().unwrap())
+    }
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn decimal_that_is_written_as_a_float_is_reported([node]: [Network; 1]) {
-    #[mosaik::data]
+async fn decimal_that_a_float_rounds_is_refused_and_others_are_stored([node]: [Network; 1]) {
+    let totals = |amount: &str| Json([(7, vec![Some(Money(amount.parse().unwrap()))])].into());
+    let cell = Cell::<Json<BTreeMap<u8, Vec<Option<Money>>>>>::new(&node, "totals");
+    soon(cell.when().online()).await;
+
+    for amount in ["0", "-19.99", "1234567890123.45"] {
+        cell.write(totals(amount)).await.unwrap();
+        assert_eq!(cell.read(), Some(totals(amount)));
+    }
+
+    let error = cell.write(totals("1234.123456789012345678")).await.unwrap_err();
+    assert_has(error, &["loses digits", "serde-float"]);
+    assert_eq!(cell.read(), Some(totals("1234567890123.45")));
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn value_that_is_read_back_as_another_or_not_at_all_is_refused([node]: [Network; 1]) {
+    #[mosaik::data(json)]
     #[derive(Clone)]
-    struct Invoice {
-        weight: Json<f64>,
-        #[serde(with = "mosaik::primitives::json")]
-        total: rust_decimal::Decimal,
+    #[serde(untagged)]
+    enum Shape {
+        Square { width: u8 },
+        Oblong { width: u8, height: u8 },
+        Other(Vec<Value>),
     }
 
-    let log = NodeLog::listen();
-    encode(&Json(vec![Some(rust_decimal::Decimal(0.1))])).unwrap();
-    assert_eq!(log.count("serde-float"), 1);
+    let cell = Cell::<Shape>::new(&node, "shape");
+    soon(cell.when().online()).await;
+    cell.write(Shape::Square { width: 1 }).await.unwrap();
 
-    let failure = Cell::<Invoice>::new(&node, "invoice").failure().unwrap().to_string();
-    assert!(failure.contains("`Invoice.total`") && failure.contains("serde-float"), "{failure}");
+    let cut = cell.write(Shape::Oblong { width: 2, height: 3 }).await.unwrap_err();
+    assert_has(cut, &["would not be read back", "untagged"]);
+    let deep = (0..200).fold(json!(1), |inner, _| json!([inner]));
+    assert!(cell.write(Shape::Other(vec![deep])).await.is_err());
+    assert!(matches!(cell.read(), Some(Shape::Square { width: 1 })));
+}
 
-    let nested = Cell::<Json<(u8, Box<rust_decimal::Decimal>)>>::new(&node, "nested");
-    let optional = Cell::<Json<Option<rust_decimal::Decimal>>>::new(&node, "optional");
-    let list = Cell::<Json<Vec<rust_decimal::Decimal>>>::new(&node, "list");
-    let map = Cell::<Json<BTreeMap<String, rust_decimal::Decimal>>>::new(&node, "map");
-    let by_id = Cell::<Json<BTreeMap<uuid::Uuid, rust_decimal::Decimal>>>::new(&node, "by id");
-    for failure in
-        [nested.failure(), optional.failure(), list.failure(), map.failure(), by_id.failure()]
-    {
-        assert!(failure.unwrap().to_string().contains("serde-float"));
+#[mosaik::network_test(sim, seed = 1)]
+async fn state_with_a_computed_loss_keeps_its_backups(nodes: [Network; 3]) {
+    #[mosaik::group_state("tests.types.ratio", quorum = 3)]
+    #[derive(Clone, Default)]
+    struct Ratio(Json<Option<f64>>);
+
+    #[mosaik::group_state]
+    impl Ratio {
+        pub fn divide(&mut self, number: Json<f64>, by: f64) {
+            self.0 = Json(Some(*number / by));
+        }
     }
+
+    let [ratio, _second, _third] = nodes.each_ref().map(|node| Ratio::join(node, key()));
+    soon(ratio.when().online()).await;
+    assert_has(ratio.divide(Json(f64::NAN), 1.0).await.unwrap_err(), &["NaN"]);
+
+    ratio.divide(Json(0.0), 0.0).await.unwrap();
+    assert_no_divergence(&nodes).await;
+    ratio.backup(&mut Vec::new()).await.unwrap();
 }
 
 #[test]
@@ -54,30 +91,10 @@ fn equal_hash_sets_have_equal_json() {
 }
 
 #[test]
-fn raw_value_whose_text_changes_is_logged() {
-    let log = NodeLog::listen();
-    for (text, errors) in [(r#"{"a":0.1}"#, 0), (r#"{"a":0.1000000000000000055}"#, 1)] {
-        encode(&Json(RawValue::from_string(text.into()).unwrap())).unwrap();
-        assert_eq!(log.count("a `RawValue` loses"), errors);
-    }
-}
-
-#[mosaik::network_test(sim, seed = 1)]
-async fn decimal_in_a_transparent_wrapper_is_logged_when_it_is_opened([node]: [Network; 1]) {
-    #[derive(Clone, serde::Deserialize)]
-    #[serde(transparent)]
-    struct Money(::rust_decimal::Decimal);
-
-    /// As the derive does with `serde-float`.
-    impl serde::Serialize for Money {
-        fn serialize<S: serde::Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-            out.serialize_f64(self.0.try_into().unwrap())
-        }
-    }
-
-    let log = NodeLog::listen();
-    let _total = Cell::<Json<Money>>::new(&node, "total");
-    assert_eq!(log.count("Money`, a `Decimal` loses digits"), 1);
+fn raw_value_whose_text_would_change_is_refused() {
+    let raw = |text: &str| encode(&Json([RawValue::from_string(text.into()).unwrap()]));
+    raw(r#"{"a":0.1}"#).unwrap();
+    assert_has(raw(r#"{"a":0.1000000000000000055}"#).unwrap_err(), &["RawValue", "`String`"]);
 }
 
 #[test]
@@ -88,14 +105,10 @@ fn object_that_would_be_read_as_a_raw_value_is_refused() {
 }
 
 #[test]
-fn values_that_become_null_are_logged() {
-    let log = NodeLog::listen();
+fn values_that_would_become_null_are_refused() {
+    assert_has(encode(&Json([Some(None::<u8>)])).unwrap_err(), &["becomes `null`"]);
+    assert_has(encode(&Json([f32::NAN])).unwrap_err(), &["becomes `null`"]);
     encode(&Json((None::<u8>, Some("null"), 1.5))).unwrap();
-    assert_eq!(log.count("becomes `null`"), 0);
-
-    encode(&Json([Some(None::<u8>)])).unwrap();
-    encode(&Json([f32::NAN])).unwrap();
-    assert_eq!(log.count("becomes `null`"), 2);
 }
 
 #[test]

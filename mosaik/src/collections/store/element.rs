@@ -123,7 +123,7 @@ pub(crate) fn take_value<T: Value>(encoded: &[u8]) -> Result<T, Malformed> {
 /// Encodes a value that a migration has made. A panic there is reported as the migration's failure.
 pub(crate) fn encode_migrated<T: Value>(value: &T) -> Bytes {
     let mut out = BytesMut::new();
-    let encoded = schema::encode_canonical_into(value, &mut out);
+    let encoded = schema::json::as_state(|| schema::encode_canonical_into(value, &mut out));
     encoded.unwrap_or_else(|error| panic!("a new value cannot be encoded: {error}"));
     out.freeze()
 }

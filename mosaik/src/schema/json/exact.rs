@@ -10,20 +10,15 @@ use serde_json::Value;
 use super::features::{RAW_FIELD, ROUNDS_DECIMALS, is_raw_changed};
 use crate::schema::encode::own_name;
 
-pub(in crate::schema) const ROUNDED_DECIMAL: &str = "a `Decimal` loses digits as a float; turn off \
-    rust_decimal's feature `serde-float` (`cargo tree -e features -i rust_decimal` shows who turns it on), \
-    and use `serde-with-float` for the types of your API";
-
+/// A part of a value that would not be read back from JSON as it was.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum JsonLoss {
-    /// Decimals are written as floats, and so is a type that may hide one.
+    /// Decimals are written as floats, and this may be one. Only this loss is not certain.
     HiddenDigits,
     /// A value is written as `null`, which stands for another.
     Null,
     RawText,
-    /// A type with the layout of a decimal is written as a float, as a transparent wrapper of one is.
-    WrappedDigits,
-    /// A decimal is written as a float.
+    /// A decimal is written as a float that has more digits than every float keeps.
     Digits,
 }
 
@@ -31,7 +26,8 @@ impl JsonLoss {
     pub(super) const fn message(self) -> &'static str {
         match self {
             Self::HiddenDigits => {
-                "a float may be a `Decimal` that loses digits; if so, turn off rust_decimal's feature `serde-float`"
+                "a `Decimal` travels as a float, and keeps only 15 digits; turn off rust_decimal's \
+                feature `serde-float` if amounts may have more"
             }
             Self::Null => {
                 "a `NaN`, an infinity or a `Some` of nothing becomes `null`, and is read back as \
@@ -40,13 +36,17 @@ impl JsonLoss {
             Self::RawText => {
                 "a `RawValue` loses its spaces, its order of keys or digits; carry it as a `String`"
             }
-            Self::WrappedDigits | Self::Digits => ROUNDED_DECIMAL,
+            Self::Digits => {
+                "a `Decimal` loses digits as a float; round it to 15, or turn off rust_decimal's feature \
+                `serde-float` (`cargo tree -e features -i rust_decimal` shows who turns it on), and use \
+                `serde-with-float` for the types of your API"
+            }
         }
     }
 }
 
 thread_local! {
-    /// Serde has no way back for it but an error.
+    /// Serde has no way back for it but an error, which a state must not get.
     static LOSS: Cell<Option<JsonLoss>> = const { Cell::new(None) };
 }
 
@@ -59,6 +59,11 @@ fn record_if(is_lost: bool, loss: JsonLoss) {
     if is_lost {
         LOSS.set(LOSS.get().max(Some(loss)));
     }
+}
+
+/// Returns true if no decimal of up to 15 digits is this float. All of those come back from theirs.
+fn needs_many_digits(value: f64) -> bool {
+    format!("{value:.*e}", f64::DIGITS as usize - 1).parse() != Ok(value)
 }
 
 /// It stops after four bytes.
@@ -142,11 +147,12 @@ impl<S: Serializer> Serializer for ExactSerializer<S> {
     type Error = S::Error;
 
     fn serialize_f64(self, value: f64) -> Result<S::Ok, S::Error> {
-        let is_decimal = self.name.contains("rust_decimal::")
-            && own_name(self.name).trim_end_matches('>') == "Decimal";
-        record_if(is_decimal, JsonLoss::Digits);
+        // A transparent wrapper hides the name, and keeps the layout, in which no `f64` fits.
+        let is_decimal = self.layout == Layout::new::<[u32; 4]>()
+            || self.name.contains("rust_decimal::")
+                && own_name(self.name).trim_end_matches('>') == "Decimal";
+        record_if(is_decimal && needs_many_digits(value), JsonLoss::Digits);
         record_if(*ROUNDS_DECIMALS && !is_plain_float(self.name), JsonLoss::HiddenDigits);
-        record_if(self.layout == Layout::new::<[u32; 4]>(), JsonLoss::WrappedDigits);
         record_if(!value.is_finite(), JsonLoss::Null);
         self.out.serialize_f64(value)
     }

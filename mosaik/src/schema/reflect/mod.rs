@@ -45,7 +45,6 @@ use crate::{schema::sealed, util::sync::RwLock};
 pub(super) use json_sample::json_sample;
 pub(super) use layout::trace_layout;
 use plan::Plan;
-pub(super) use samples::TEXTS;
 pub(super) use stop::TraceError;
 pub(super) use tracer::Tracer;
 

@@ -16,7 +16,7 @@ pub(super) fn count_for_schema(leaf: Leaf, all: usize) -> usize {
 
 /// Sample strings for common types that are encoded as text. Those after the first 15 are used only
 /// to build values, not for schemas.
-pub(in crate::schema) const TEXTS: &[&str] = &[
+pub(super) const TEXTS: &[&str] = &[
     "",
     "0",
     "1",

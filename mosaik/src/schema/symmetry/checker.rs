@@ -14,7 +14,6 @@ use super::{
 };
 use crate::schema::{
     difference::name,
-    json::ROUNDED_DECIMAL,
     shape::{Leaf, Parts, Shape},
     type_code::ErasedValue,
 };
@@ -81,14 +80,7 @@ impl<'a> ShapeChecker<'a> {
 
     /// Checks the value at this location.
     pub(in crate::schema) fn check<T: Serialize + ?Sized>(self, value: &T) -> Result<()> {
-        self.note_rounding(value.serialize(self))
-    }
-
-    fn note_rounding(self, written: Result<()>) -> Result<()> {
-        let Err(SerializeFailure { is_rounded: true }) = written else { return written };
-        let text = format!("in {}, {ROUNDED_DECIMAL}", self.location);
-        self.found.borrow_mut().add(AsymmetryKind::Rounded, text);
-        Ok(())
+        value.serialize(self)
     }
 
     /// Records that `written` is not the shape that is read here.
@@ -479,9 +471,7 @@ inside_structs! { SerializeStruct SerializeStructVariant }
 
 /// The value's `Serialize` returned an error.
 #[derive(Debug)]
-pub(in crate::schema) struct SerializeFailure {
-    is_rounded: bool,
-}
+pub(in crate::schema) struct SerializeFailure;
 
 impl Display for SerializeFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -492,7 +482,7 @@ impl Display for SerializeFailure {
 impl std::error::Error for SerializeFailure {}
 
 impl ser::Error for SerializeFailure {
-    fn custom<T: Display>(message: T) -> Self {
-        Self { is_rounded: message.to_string().ends_with(ROUNDED_DECIMAL) }
+    fn custom<T: Display>(_: T) -> Self {
+        Self
     }
 }

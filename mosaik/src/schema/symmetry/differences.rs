@@ -12,8 +12,6 @@ pub(super) enum AsymmetryKind {
     /// Variants or fields are written at other positions than they are read from.
     Shifted,
     SelfDescribing,
-    /// JSON rounds the value.
-    Rounded,
 }
 
 /// Keeps the first mismatch of the most informative kind.

@@ -11,7 +11,7 @@
 //! round-trip.
 //!
 //! A type may refuse all of the tracer's samples, as an id with a checksum does. Values that
-//! contain it are then checked when they are sent ([`sent`]).
+//! contain it are then checked when they are sent ([`sent`]). So are those with JSON, which no sample covers.
 
 mod checker;
 mod differences;
@@ -56,6 +56,7 @@ struct CheckedType {
     schema: Arc<Schema>,
     /// Set unless the samples show that all values round-trip.
     unseen: Option<Arc<SendTimeCheck>>,
+    has_json: bool,
 }
 
 /// As [`schema_of`](super::schema_of), and records in the schema if `Serialize` and `Deserialize` disagree.
@@ -79,6 +80,10 @@ fn checked(code: TypeCode) -> CheckedType {
 
     let failure = fault_of(code, read.parts()).err();
     let part = self_describing::find(read.parts(), || has_self_describing_sample(code));
+    let has_json = read.parts().types.iter().any(|ty| ty.content.is_json());
+    if has_json || failure.is_some() || part.is_some() {
+        sent::enable_checks();
+    }
     let unseen = (failure.is_some() || part.is_some()).then(|| SendTimeCheck::new(code, read));
     let fault = match failure {
         Some(SymmetryFailure::Fault(text)) => Some(UnreadablePart { text, variants: 0 }),
@@ -93,7 +98,7 @@ fn checked(code: TypeCode) -> CheckedType {
     };
     let schema = Arc::new(schema.with_layout(code).with_unreadable(part));
 
-    let new = CheckedType { schema, unseen };
+    let new = CheckedType { schema, unseen, has_json };
     let mut known = CHECKED.write();
     known.entry(id).or_insert(new).clone()
 }
@@ -149,7 +154,6 @@ fn examine(code: TypeCode, value: &dyn ErasedValue, parts: &Parts) -> Option<Str
     let is_fault = match kind {
         // That may be in a variant which the program never writes.
         AsymmetryKind::SelfDescribing => false,
-        AsymmetryKind::Rounded => true,
         _ => !round_trips(code, value),
     };
     is_fault.then_some(difference)

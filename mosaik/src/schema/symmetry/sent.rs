@@ -12,12 +12,12 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use serde::{Serialize, de::DeserializeOwned};
 
-use super::{ShapeChecker, checked, round_trips};
+use super::{CheckedType, ShapeChecker, checked, round_trips};
 use crate::{
     schema::{
         Schema,
         codec::{self, EncodeError},
-        encode_into, sealed,
+        encode_into, json, sealed,
         type_code::{ErasedValue, TypeCode},
     },
     util::sync::Mutex,
@@ -28,6 +28,10 @@ const MAX_DIFFERENCES: usize = 256;
 
 /// True if any type in this process needs send-time checks. Until then sending skips them.
 static ANY: AtomicBool = AtomicBool::new(false);
+
+pub(super) fn enable_checks() {
+    ANY.store(true, Ordering::Relaxed);
+}
 
 /// A serde type whose values are encoded on one node and decoded on another.
 #[diagnostic::on_unimplemented(
@@ -51,7 +55,6 @@ pub(super) struct SendTimeCheck {
 
 impl SendTimeCheck {
     pub(super) fn new(code: TypeCode, schema: Arc<Schema>) -> Arc<Self> {
-        ANY.store(true, Ordering::Relaxed);
         Arc::new(Self { code, schema, differences: Mutex::default() })
     }
 
@@ -83,7 +86,7 @@ impl SendTimeCheck {
 }
 
 /// Fails if the value would decode as a different one. Checks only types that samples did not
-/// cover.
+/// cover, and JSON.
 pub(crate) fn check_sent<T: Sent>(value: &T) -> Result<(), EncodeError> {
     if !ANY.load(Ordering::Relaxed) {
         return Ok(());
@@ -92,7 +95,47 @@ pub(crate) fn check_sent<T: Sent>(value: &T) -> Result<(), EncodeError> {
 }
 
 fn check_erased(code: TypeCode, value: &dyn ErasedValue) -> Result<(), EncodeError> {
-    checked(code).unseen.map_or(Ok(()), |unseen| sealed::locally(|| unseen.check(value)))
+    let CheckedType { unseen, has_json, .. } = checked(code);
+    sealed::locally(|| {
+        if let Some(unseen) = unseen {
+            unseen.check(value)?;
+        }
+        if has_json { check_json(code, value) } else { Ok(()) }
+    })
+}
+
+/// Reads a value back, and fails unless its JSON is then the same.
+fn check_json(code: TypeCode, value: &dyn ErasedValue) -> Result<(), EncodeError> {
+    let mut bytes = BytesMut::new();
+    let (encoded, mut written) = json::texts_of(|| value.write(&mut bytes));
+    encoded?;
+    if written.is_empty() {
+        return Ok(());
+    }
+
+    let refusal = |cause: &str| {
+        EncodeError::Unreadable(format!(
+            "its JSON would not be read back as it was written: {cause}"
+        ))
+    };
+    let (again, mut read) = json::texts_of(|| code.rewrite(&bytes));
+    if again.is_none() {
+        return Err(refusal(
+            "its own type refuses it; check `skip_serializing_if`, and the keys of its maps",
+        ));
+    }
+
+    // A hash map or set that was read has another order.
+    if read != written {
+        read.sort_unstable();
+        written.sort_unstable();
+    }
+    if read != written {
+        return Err(refusal(
+            "a part is lost or changed; check the order of `untagged` variants, and `skip_deserializing`",
+        ));
+    }
+    Ok(())
 }
 
 /// As [`encode`](codec::encode), with the send-time round-trip check.

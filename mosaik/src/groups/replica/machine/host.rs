@@ -22,7 +22,7 @@ use crate::{
     },
     id::Digest,
     schema::{
-        self, DecodeError, EncodeError,
+        self, DecodeError, EncodeError, json,
         sealed::{self, ZoneLabel},
         varint,
     },
@@ -42,12 +42,12 @@ struct FrozenState<M> {
 
 impl<M: StateMachine> FrozenMachine for FrozenState<M> {
     fn encode(&self) -> Result<Bytes, EncodeError> {
-        let encode = || sealed::within(self.zone, || self.state.snapshot());
+        let encode = || sealed::within(self.zone, || json::as_state(|| self.state.snapshot()));
         guarded(encode).unwrap_or(Err(EncodeError::Refused))
     }
 
     fn digest(&self) -> Result<Digest, EncodeError> {
-        let digest = || sealed::locally(|| M::digest(&self.state));
+        let digest = || sealed::locally(|| json::as_state(|| M::digest(&self.state)));
         guarded(digest).unwrap_or(Err(EncodeError::Refused))
     }
 

@@ -1,0 +1,49 @@
+//! What the encoder's caller needs from the JSON parts of a value. Serde has no way to pass it along.
+
+use std::{cell::RefCell, thread::LocalKey};
+
+thread_local! {
+    static IS_STATE: RefCell<bool> = const { RefCell::new(false) };
+    static TEXTS: RefCell<Option<Vec<u8>>> = const { RefCell::new(None) };
+}
+
+/// Gives a variable its former value again, also at a panic.
+struct ScopeGuard<T: Default + 'static>(&'static LocalKey<RefCell<T>>, T);
+
+impl<T: Default> ScopeGuard<T> {
+    fn enter(variable: &'static LocalKey<RefCell<T>>, value: T) -> Self {
+        Self(variable, variable.replace(value))
+    }
+}
+
+impl<T: Default> Drop for ScopeGuard<T> {
+    fn drop(&mut self) {
+        self.0.set(std::mem::take(&mut self.1));
+    }
+}
+
+/// Encodes a group's state, in which a value that JSON changes is logged and not refused. The command that
+/// has computed it is applied, so a refusal would only end the group's snapshots.
+pub(crate) fn as_state<R>(encode: impl FnOnce() -> R) -> R {
+    let _scope = ScopeGuard::enter(&IS_STATE, true);
+    encode()
+}
+
+pub(super) fn is_state() -> bool {
+    IS_STATE.with_borrow(|is_state| *is_state)
+}
+
+/// Encodes a value, and also returns the texts of its JSON parts.
+pub(in crate::schema) fn texts_of<R>(encode: impl FnOnce() -> R) -> (R, Vec<u8>) {
+    let _scope = ScopeGuard::enter(&TEXTS, Some(Vec::new()));
+    let encoded = encode();
+    (encoded, TEXTS.take().unwrap_or_default())
+}
+
+pub(super) fn record(text: &str) {
+    TEXTS.with_borrow_mut(|texts| {
+        if let Some(texts) = texts {
+            texts.extend_from_slice(text.as_bytes());
+        }
+    });
+}
