@@ -346,7 +346,7 @@ impl Channel {
                 type ProducerBuilder<'__s> = #private::streams::producer::Builder<'__s, #datum, #state>;
 
                 fn __producer_builder(#streams: &#private::streams::Streams) -> Self::ProducerBuilder<'_> {
-                    #streams.producer::<#datum>() #calls
+                    #streams.producer::<#datum>() #calls .__declared()
                 }
             }
 

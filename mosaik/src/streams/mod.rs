@@ -77,7 +77,7 @@ use self::{
     },
     producer::{ProducerConfig, ProducerTap, UndeliveredSink, report::ProducerReport},
     registry::ProducerRegistry,
-    requirement_id::RequirementId,
+    requirement_id::RequirementIds,
 };
 pub use self::{
     codec::CodecError,
@@ -295,7 +295,7 @@ impl Streams {
     fn open_producer<D: 'static>(
         &self,
         config: ProducerConfig,
-        required: &[RequirementId],
+        required: &RequirementIds,
         codec: Codec<D>,
         undelivered: Option<UndeliveredSink>,
     ) -> Result<Producer<D>, producer::BuilderError<D>> {

@@ -19,7 +19,7 @@ use super::{
         BuilderError, Producer, ProducerConfig, ProducerOwner, ProducerState, UndeliveredSink,
         Worker,
     },
-    requirement_id::RequirementId,
+    requirement_id::{RequirementId, RequirementIds},
 };
 use crate::{
     discovery::{Discovery, PeerInfo},
@@ -59,11 +59,17 @@ impl RegisteredProducer {
     fn new<D: 'static>(
         number: u64,
         handle: &Arc<ProducerOwner>,
-        required: &[RequirementId],
+        required: &RequirementIds,
     ) -> Self {
         let item = TypeId::of::<D>();
         let item_name = std::any::type_name::<D>();
-        Self { number, handle: Arc::downgrade(handle), item, item_name, required: required.into() }
+        Self {
+            number,
+            handle: Arc::downgrade(handle),
+            item,
+            item_name,
+            required: required.all().collect(),
+        }
     }
 }
 
@@ -73,7 +79,7 @@ struct ExistingProducer {
     handle: Arc<ProducerOwner>,
     /// The name of its type, if that is not the one that was asked for.
     other: Option<&'static str>,
-    /// A requirement that was asked for, and that it lacks.
+    /// A requirement that the new handle declares, and that it lacks.
     lacking: Option<RequirementId>,
 }
 
@@ -81,12 +87,13 @@ impl Producers {
     fn found<D: 'static>(
         &self,
         stream: &StreamId,
-        required: &[RequirementId],
+        required: &RequirementIds,
     ) -> Option<ExistingProducer> {
         let registered = self.0.get(stream)?;
         let is_other = registered.item != TypeId::of::<D>();
         let other = is_other.then_some(registered.item_name);
-        let lacking = required.iter().copied().find(|id| !registered.required.contains(id));
+        let lacking =
+            required.declared.iter().copied().find(|id| !registered.required.contains(id));
         Some(ExistingProducer { handle: registered.handle.upgrade()?, other, lacking })
     }
 }
@@ -210,7 +217,7 @@ impl ProducerRegistry {
     pub(super) fn open<D: 'static>(
         self: &Arc<Self>,
         config: ProducerConfig,
-        required: &[RequirementId],
+        required: &RequirementIds,
         codec: Codec<D>,
         undelivered: Option<UndeliveredSink>,
     ) -> Result<Producer<D>, BuilderError<D>> {

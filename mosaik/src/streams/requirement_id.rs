@@ -11,6 +11,21 @@ pub(super) enum RequirementId {
     Ticket(UniqueId),
 }
 
+/// The requirements of one handle.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RequirementIds {
+    /// They hold however the stream is opened, so an existing producer must have them.
+    pub(super) declared: Vec<RequirementId>,
+    /// Those of a builder, which count only if it is the first.
+    pub(super) added: Vec<RequirementId>,
+}
+
+impl RequirementIds {
+    pub(super) fn all(&self) -> impl Iterator<Item = RequirementId> {
+        self.declared.iter().chain(&self.added).copied()
+    }
+}
+
 impl RequirementId {
     /// Captured values cannot be compared, so the line that adds the predicate stands for them.
     #[track_caller]

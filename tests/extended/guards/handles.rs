@@ -43,6 +43,21 @@ async fn second_producer_fails_if_the_first_lacks_its_requirements(node: Network
     assert!(matches!(laxer, Err(BuilderError::AlreadyExists(_))));
 }
 
+#[mosaik::network_test(sim)]
+async fn second_builder_with_requirements_of_its_own_gets_the_existing_producer(node: Network) {
+    let streams = node.streams();
+    let _first = streams.producer_for::<East>().require(has_label("billing")).build().unwrap();
+
+    let plain = || streams.producer::<u8>().with_stream_id("guards.bytes");
+    for second in [
+        plain().require(has_label("billing")),
+        plain().require_ticket(staff()),
+        streams.producer_for::<East>().require(has_label("billing")),
+    ] {
+        assert!(matches!(second.build(), Err(BuilderError::AlreadyExists(_))));
+    }
+}
+
 #[mosaik::stream("guards.tuned", retain = 3, buffer = 9, on_lag = "disconnect", require_ticket = staff())]
 struct Tuned;
 

@@ -13,7 +13,7 @@ use crate::{
         ChannelConditions, Streams,
         codec::{Codec, name_of},
         declared::{DeclaredItemType, TypeOptions},
-        requirement_id::RequirementId,
+        requirement_id::{RequirementId, RequirementIds},
     },
     tickets::{self, TicketValidator, ZoneRef},
 };
@@ -73,19 +73,19 @@ struct ProducerChoices {
     retain: Option<usize>,
     max_consumers: Option<usize>,
     online_when: Option<OnlineWhen>,
-    required: Vec<RequirementId>,
+    required: RequirementIds,
 }
 
 impl ProducerChoices {
     /// Sets the declared options and then these. Returns the requirements of both.
-    fn apply(mut self, streams: &Streams, config: &mut ProducerConfig) -> Vec<RequirementId> {
+    fn apply(mut self, streams: &Streams, config: &mut ProducerConfig) -> RequirementIds {
         if let Some(of_type) = self.of_type
             && of_type.stream_id == config.stream_id
         {
             let declared = (of_type.producer)(Builder::new(streams)).options;
             config.require.extend(declared.config.require);
             config.ticket_validators.extend(declared.config.ticket_validators);
-            self.required.extend(declared.choices.apply(streams, config));
+            self.required.declared.extend(declared.choices.apply(streams, config).all());
         }
 
         config.buffer_size = self.buffer_size.unwrap_or(config.buffer_size);
@@ -113,7 +113,7 @@ impl<'s, D> Builder<'s, D, Unnamed> {
     /// # Errors
     /// [`BuilderError::AlreadyExists`] with the producer of this stream, if there is one on this
     /// node; [`BuilderError::TypeMismatch`] if it is of another type;
-    /// [`BuilderError::RequirementMismatch`] if it lacks a requirement of this one;
+    /// [`BuilderError::RequirementMismatch`] if it lacks a requirement that is declared for this one;
     /// [`BuilderError::NotAnnounced`] if the node's record would become too large.
     pub fn build(self) -> Result<Producer<D>, BuilderError<D>>
     where
@@ -185,7 +185,7 @@ impl<D> Builder<'_, D, Named<D>> {
     /// # Errors
     /// [`BuilderError::AlreadyExists`] with the producer of this stream, if there is one on this
     /// node; [`BuilderError::TypeMismatch`] if it is of another type;
-    /// [`BuilderError::RequirementMismatch`] if it lacks a requirement of this one;
+    /// [`BuilderError::RequirementMismatch`] if it lacks a requirement that is declared for this one;
     /// [`BuilderError::NotAnnounced`] if the node's record would become too large.
     pub fn build(self) -> Result<Producer<D>, BuilderError<D>>
     where
@@ -216,7 +216,7 @@ impl<D, S> Builder<'_, D, S> {
     where
         F: Fn(&PeerInfo) -> bool + Send + Sync + 'static,
     {
-        self.options.choices.required.push(RequirementId::of_predicate::<F>());
+        self.options.choices.required.added.push(RequirementId::of_predicate::<F>());
         self.options.config.require.push(Arc::new(predicate));
         self
     }
@@ -226,8 +226,16 @@ impl<D, S> Builder<'_, D, S> {
     /// that does not pass any more is cut. Tickets that are replaced before they expire interrupt
     /// nothing.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
-        self.options.choices.required.extend(RequirementId::of_validator(&validator));
+        self.options.choices.required.added.extend(RequirementId::of_validator(&validator));
         self.options.config.ticket_validators.push(tickets::required(validator));
+        self
+    }
+
+    /// Marks the requirements so far as those of a declaration.
+    #[doc(hidden)]
+    pub fn __declared(mut self) -> Self {
+        let required = &mut self.options.choices.required;
+        required.declared.append(&mut required.added);
         self
     }
 

@@ -76,7 +76,7 @@ impl<D> fmt::Debug for SendError<D> {
 #[non_exhaustive]
 pub enum BuilderError<D> {
     /// The stream is produced on this node already: use the producer in the error. Its options
-    /// are those with which it was first built.
+    /// and requirements are those with which it was first built.
     #[error("the stream {} is already produced on this node", .0.stream_id())]
     AlreadyExists(Producer<D>),
     /// The stream is produced on this node already, with another type: give one of them another
@@ -112,8 +112,8 @@ pub enum BuilderError<D> {
         /// The part of the type that is written and read differently.
         reason: String,
     },
-    /// The stream is produced on this node already, and serves consumers that this producer would
-    /// refuse. Open all its handles through one declaration, or clone the first.
+    /// The stream is produced on this node already, and serves consumers that this producer's
+    /// declaration refuses. Open all its handles through one declaration, or clone the first.
     #[error(
         "the stream {} is already produced on this node without this `{option}`; open all its \
          handles with the same requirements",
