@@ -73,7 +73,7 @@ try {
 	assert.deepEqual(problems, []);
 
 	cluster.kill("SIGTERM");
-	assert.deepEqual(await within("the cluster to end", exited), [0, null]);
+	assert.deepEqual(await within("the cluster to end", exited), [1, null], "a node was killed");
 	assert.deepEqual([...pids].filter(([, pid]) => isRunning(pid)), [], "nodes outlive their parent");
 	console.log("ok: the rollup shows its flow, and a lost validator");
 } catch (error) {

@@ -83,9 +83,8 @@ struct LocalCluster {
 
 impl LocalCluster {
     /// Starts it, and waits until all nodes are ready.
-    fn start(words: &str) -> Self {
+    fn start(command: &mut Command) -> Self {
         // With this filter, a node logs only that it stops.
-        let mut command = rollup(words);
         command.env("MOSAIK_LOG", "mosaik::runtime=info");
         let mut parent = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
         let errors = BufReader::new(parent.stderr.take().unwrap());
@@ -140,7 +139,7 @@ impl Drop for LocalCluster {
 #[test]
 #[ignore = "long"]
 fn local_cluster_reports_an_end_and_stops_its_roles_in_order() {
-    let mut cluster = LocalCluster::start("--local-cluster --console=127.0.0.1:0");
+    let mut cluster = LocalCluster::start(&mut rollup("--local-cluster --console=127.0.0.1:0"));
     assert_eq!(cluster.processes.len(), 9);
     assert!(cluster.directory.join("sequencer-3/node.key").exists());
 
@@ -168,7 +167,7 @@ fn local_cluster_restarts_nodes_and_none_outlives_a_killed_parent() {
         "--local-cluster=restart --console=false --data-dir {}",
         directory.path().display()
     );
-    let mut cluster = LocalCluster::start(&words);
+    let mut cluster = LocalCluster::start(&mut rollup(&words));
 
     unix::terminate(cluster.processes["validator-1"]).unwrap();
     cluster.line_with("validator-1 has ended");
@@ -177,6 +176,36 @@ fn local_cluster_restarts_nodes_and_none_outlives_a_killed_parent() {
 
     cluster.parent.kill().unwrap();
     until("the end of all nodes", || (!cluster.has_running_node()).then_some(()));
+}
+
+#[test]
+#[cfg(unix)]
+#[ignore = "long"]
+fn local_cluster_is_ready_after_its_nodes_and_fails_if_one_has() {
+    let directory = tempfile::tempdir().unwrap();
+    let socket = directory.path().join("notify");
+    let systemd = std::os::unix::net::UnixDatagram::bind(&socket).unwrap();
+    systemd.set_read_timeout(Some(scaled(secs(60)))).unwrap();
+    let statuses = thread::spawn(move || {
+        let receive = || {
+            let mut message = [0; 1024];
+            let length = systemd.recv(&mut message).unwrap();
+            String::from_utf8_lossy(&message[..length]).into_owned()
+        };
+        let messages = std::iter::repeat_with(receive);
+        String::from_iter(messages.take_while(|message| !message.contains("READY=1")))
+    });
+
+    let mut command = rollup("--local-cluster --console=false");
+    let mut cluster = LocalCluster::start(command.env("NOTIFY_SOCKET", &socket));
+    let before_ready = statuses.join().unwrap();
+    assert!(before_ready.contains("the cluster's nodes are not ready"), "{before_ready}");
+
+    let victim = cluster.processes["validator-1"].to_string();
+    assert!(Command::new("sh").args(["-c", "kill -KILL $0", &victim]).status().unwrap().success());
+    cluster.line_with("validator-1 has ended");
+    unix::interrupt(cluster.parent.id()).unwrap();
+    assert_eq!(until("the end", || cluster.parent.try_wait().unwrap()).code(), Some(1));
 }
 
 /// One node of a deployment, with the address of its API if it has one.

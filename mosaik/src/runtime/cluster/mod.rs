@@ -35,10 +35,10 @@ use super::{
     start::{self, StartError},
 };
 use crate::{
-    Network,
+    Network, PeerId,
     discovery::{NodeTicket, Roles},
     groups::Storage,
-    inspect::Survey,
+    inspect::{RoleReport, Survey},
 };
 
 /// The time beyond its shutdown timeout after which a node that is to stop is killed.
@@ -111,7 +111,7 @@ impl LocalCluster {
     }
 
     /// Runs the cluster until a signal, the end of the parent's own roles, or that of all nodes. Then
-    /// stops one role after the other.
+    /// stops one role after the other. It fails if a node has failed.
     pub(super) async fn serve<N: MainNetwork, Fut: Future<Output = ExitCode>>(
         self,
         settings: ProgramSettings,
@@ -127,13 +127,19 @@ impl LocalCluster {
             let network = networks.all()[0].share();
             processes = self.start(networks.all(), &kill);
 
+            // The parent's readiness stands for the cluster's. A role of its own may wait for it, and would
+            // never start if a node failed, so it is then held back only for systemd.
+            let has_own_roles = self.roles.own().next().is_some();
+            let hold = (!has_own_roles || env::var_os("NOTIFY_SOCKET").is_some())
+                .then(|| network.readiness().hold("the cluster's nodes are not ready yet"));
             let announced = async {
-                announce_readiness(&network, &self.roles).await;
+                wait_until_ready(&network, &self.roles, &processes).await;
+                drop(hold);
                 std::future::pending().await
             };
             select! {
-                code = own_roles(networks), if self.roles.own().next().is_some() => code,
-                code = supervisor::ended(&processes) => code,
+                code = own_roles(networks), if has_own_roles => code,
+                () = supervisor::ended(&processes) => ExitCode::SUCCESS,
                 never = announced => never,
             }
         });
@@ -155,7 +161,12 @@ impl LocalCluster {
                 supervisor::ended(&processes).await;
             }
         }
-        outcome
+
+        let has_failed = processes.iter().any(RoleProcesses::has_failed);
+        Ok(Outcome::returned(match outcome?.exit_code() {
+            ExitCode::SUCCESS if has_failed => ExitCode::FAILURE,
+            code => code,
+        }))
     }
 
     fn start(&self, networks: &[Network], kill: &CancellationToken) -> Vec<RoleProcesses> {
@@ -174,7 +185,7 @@ impl LocalCluster {
             [network] => NodeTicket::from(network.local().addr()).to_string(),
             _ => String::new(),
         };
-        let roles = self.roles.declared().iter().filter(|role| role.wanted > 0);
+        let roles = started_roles(&self.roles);
         let width = roles.clone().map(|role| node_name(&role.name, role.wanted - 1).len()).max();
 
         let mut processes = Vec::new();
@@ -224,6 +235,11 @@ fn stop_at_hangup() -> std::io::Result<()> {
     Ok(())
 }
 
+/// Returns the roles of which the cluster starts nodes.
+fn started_roles(roles: &Roles) -> impl Iterator<Item = &RoleReport> + Clone {
+    roles.declared().iter().filter(|role| role.wanted > 0)
+}
+
 fn node_name(role: &str, index: u16) -> String {
     format!("{role}-{}", u32::from(index) + 1)
 }
@@ -268,8 +284,8 @@ fn shared_variables(
     variables
 }
 
-/// Prints a line once each role has its wanted number of ready nodes, and the reasons if that takes long.
-async fn announce_readiness(network: &Network, roles: &Roles) {
+/// Waits until each node is ready or has finished, and prints that, or the reasons if it takes long.
+async fn wait_until_ready(network: &Network, roles: &Roles, processes: &[RoleProcesses]) {
     let inspector = network.inspector();
     let mut slow_at = Some(tokio::time::Instant::now() + SLOW_START);
     let mut survey = Survey::default();
@@ -280,17 +296,22 @@ async fn announce_readiness(network: &Network, roles: &Roles) {
         survey.refresh(inspector, peers, REPORT_TIMEOUT).await;
         let overview = inspector.overview(&survey);
 
-        let is_complete = overview.roles.iter().all(|role| {
-            let children = role.ready.iter().filter(|peer| **peer != network.local().id());
-            children.count() >= usize::from(role.wanted)
-        });
+        let is_child = |peer: &PeerId| *peer != network.local().id();
+        let ready = |name: &str| {
+            let listed = overview.roles.iter().filter(|role| role.name == name);
+            listed.flat_map(|role| &role.ready).filter(|peer| is_child(peer)).count()
+        };
+        let is_complete = started_roles(roles)
+            .zip(processes)
+            .all(|(role, nodes)| ready(&role.name) + nodes.finished() >= usize::from(role.wanted));
         if is_complete {
             let nodes: u32 = roles.declared().iter().map(|role| u32::from(role.wanted)).sum();
             return report(format_args!("all {nodes} nodes are ready; Ctrl-C stops them"));
         }
 
         if slow_at.take_if(|at| at.elapsed() > Duration::ZERO).is_some() {
-            for peer in overview.peers.iter().filter(|peer| !peer.unready.is_empty()) {
+            let children = overview.peers.iter().filter(|peer| is_child(&peer.id));
+            for peer in children.filter(|peer| !peer.unready.is_empty()) {
                 let name = peer.labels.get("name").map_or("a node", String::as_str);
                 report(format_args!("{name} is not ready: {}", peer.unready.join("; ")));
             }

@@ -3,10 +3,10 @@
 use std::{
     fmt,
     io::{self, Write},
-    process::{ExitCode, ExitStatus, Stdio},
+    process::{ExitStatus, Stdio},
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -24,8 +24,10 @@ use crate::system::tasks::Tasks;
 const RESTART_PAUSE: Duration = Duration::from_secs(2);
 /// The most bytes of one line of output. A longer one is split.
 const MAX_LINE: u64 = 64 * 1024;
-/// The time for the last output of a node. A child of its own may keep its pipes open.
+/// The time for reading the last output of a node. A child of its own may keep its pipes open.
 const LAST_OUTPUT: Duration = Duration::from_secs(1);
+/// The most bytes of that output, which is the most that a pipe of Linux holds.
+const MAX_LAST_OUTPUT: u64 = 1 << 20;
 
 #[cfg(windows)]
 const CREATE_NEW_PROCESS_GROUP: u32 = 0x200;
@@ -43,7 +45,15 @@ pub(super) struct NodeCommand {
 pub(super) struct RoleProcesses {
     tasks: Tasks,
     stop: CancellationToken,
-    has_failed: Arc<AtomicBool>,
+    ends: Arc<RoleEnds>,
+}
+
+/// The ends of one role's nodes so far.
+#[derive(Default)]
+struct RoleEnds {
+    has_failed: AtomicBool,
+    /// The number of nodes that have ended with success, at least once.
+    finished: AtomicUsize,
 }
 
 /// The requests that end a node.
@@ -62,12 +72,11 @@ impl RoleProcesses {
         limit: Duration,
         kill: &CancellationToken,
     ) -> Self {
-        let role =
-            Self { tasks: Tasks::new(), stop: kill.child_token(), has_failed: Arc::default() };
+        let role = Self { tasks: Tasks::new(), stop: kill.child_token(), ends: Arc::default() };
         let requests = StopRequests { stop: role.stop.clone(), limit, kill: kill.clone() };
 
         for node in nodes {
-            let supervised = supervise(node, requests.clone(), role.has_failed.clone());
+            let supervised = supervise(node, requests.clone(), role.ends.clone());
             role.tasks.spawn("runtime.local_node", supervised);
         }
         role
@@ -78,19 +87,24 @@ impl RoleProcesses {
         self.stop.cancel();
         self.tasks.ended().await;
     }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.ends.has_failed.load(Relaxed)
+    }
+
+    pub(super) fn finished(&self) -> usize {
+        self.ends.finished.load(Relaxed)
+    }
 }
 
-/// Waits until no node is left, and returns a failure if one has failed.
-pub(super) async fn ended(roles: &[RoleProcesses]) -> ExitCode {
+/// Waits until no node is left.
+pub(super) async fn ended(roles: &[RoleProcesses]) {
     for role in roles {
         role.tasks.ended().await;
     }
-
-    let has_failed = roles.iter().any(|role| role.has_failed.load(Relaxed));
-    if has_failed { ExitCode::FAILURE } else { ExitCode::SUCCESS }
 }
 
-async fn supervise(mut node: NodeCommand, requests: StopRequests, has_failed: Arc<AtomicBool>) {
+async fn supervise(mut node: NodeCommand, requests: StopRequests, ends: Arc<RoleEnds>) {
     node.command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     node.command.kill_on_drop(true);
     // Ctrl-C then reaches only the parent, which stops the roles in order.
@@ -99,10 +113,15 @@ async fn supervise(mut node: NodeCommand, requests: StopRequests, has_failed: Ar
     #[cfg(windows)]
     node.command.creation_flags(CREATE_NEW_PROCESS_GROUP);
 
+    let mut has_finished = false;
     loop {
         let status = run(&mut node, &requests).await;
         let is_success = status.as_ref().is_ok_and(ExitStatus::success);
-        has_failed.fetch_or(!is_success, Relaxed);
+        if is_success && !std::mem::replace(&mut has_finished, true) {
+            ends.finished.fetch_add(1, Relaxed);
+        }
+        // A kill that the user has asked for is no failure of the node.
+        ends.has_failed.fetch_or(!is_success && !requests.kill.is_cancelled(), Relaxed);
 
         let name = &node.name;
         match status {
@@ -123,18 +142,17 @@ async fn run(node: &mut NodeCommand, requests: &StopRequests) -> io::Result<Exit
     let mut child = node.command.spawn()?;
     report(format_args!("{} is process {}", node.name, child.id().unwrap_or_default()));
 
-    let stdout = copy_lines(child.stdout.take(), &node.prefix, tokio::io::stdout());
-    let stderr = copy_lines(child.stderr.take(), &node.prefix, tokio::io::stderr());
-    let mut output = Box::pin(async { tokio::join!(stdout, stderr) });
-    let mut status = Box::pin(wait(child, requests));
+    let ended = CancellationToken::new();
+    let stdout = copy_lines(child.stdout.take(), &node.prefix, tokio::io::stdout(), &ended);
+    let stderr = copy_lines(child.stderr.take(), &node.prefix, tokio::io::stderr(), &ended);
+    // Only a kill ends the wait for whoever reads the cluster's output.
+    let output = requests.kill.run_until_cancelled(async { tokio::join!(stdout, stderr) });
+    let status = async {
+        let _ended = ended.drop_guard_ref();
+        wait(child, requests).await
+    };
 
-    select! {
-        status = &mut status => {
-            let _ = timeout(LAST_OUTPUT, output).await;
-            status
-        }
-        _ = &mut output => status.await,
-    }
+    tokio::join!(status, output).0
 }
 
 async fn wait(mut child: Child, requests: &StopRequests) -> io::Result<ExitStatus> {
@@ -155,25 +173,36 @@ async fn wait(mut child: Child, requests: &StopRequests) -> io::Result<ExitStatu
     }
 }
 
-/// Copies whole lines with a prefix. It reads on if they cannot be written, so that the node never blocks.
+/// Copies whole lines with a prefix, including those that are in the pipe when the node has `ended`.
 async fn copy_lines(
     from: Option<impl AsyncRead + Unpin>,
     prefix: &str,
     mut to: impl AsyncWrite + Unpin,
+    ended: &CancellationToken,
 ) {
     let Some(from) = from else { return };
     let mut from = BufReader::new(from);
 
-    loop {
-        let mut line = Vec::from(prefix);
-        let Ok(1..) = (&mut from).take(MAX_LINE).read_until(b'\n', &mut line).await else { return };
-        if !line.ends_with(b"\n") {
-            line.push(b'\n');
-        }
-
-        let _ = to.write_all(&line).await;
-        let _ = to.flush().await;
+    let mut unwritten = Vec::new();
+    while let Some(Ok(1..)) = ended
+        .run_until_cancelled((&mut from).take(MAX_LINE).read_until(b'\n', &mut unwritten))
+        .await
+    {
+        write_line(prefix, &std::mem::take(&mut unwritten), &mut to).await;
     }
+
+    // The rest is read before it is written, so that a slow reader does not use up the time.
+    let _ = timeout(LAST_OUTPUT, from.take(MAX_LAST_OUTPUT).read_to_end(&mut unwritten)).await;
+    for line in unwritten.split_inclusive(|byte| *byte == b'\n') {
+        write_line(prefix, line, &mut to).await;
+    }
+}
+
+/// An error is ignored, so that a node goes on after the cluster's output was closed.
+async fn write_line(prefix: &str, line: &[u8], to: &mut (impl AsyncWrite + Unpin)) {
+    let text = line.strip_suffix(b"\n").unwrap_or(line);
+    let _ = to.write_all(&[prefix.as_bytes(), text, b"\n"].concat()).await;
+    let _ = to.flush().await;
 }
 
 /// Prints a line of the parent. It is no log line, since the user needs it at any level.
@@ -192,9 +221,26 @@ mod tests {
         let input = [b"one\n\xff\n", long.as_bytes(), b"rest"].concat();
 
         let mut output = Vec::new();
-        copy_lines(Some(&input[..]), "a-1 | ", &mut output).await;
+        copy_lines(Some(&input[..]), "a-1 | ", &mut output, &CancellationToken::new()).await;
 
         let expected = [b"a-1 | one\na-1 | \xff\na-1 | ", long.as_bytes(), b"\na-1 | rest\n"];
         assert!(output == expected.concat());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn last_lines_reach_a_late_reader_though_the_pipe_stays_open() {
+        let (mut node, pipe) = tokio::io::duplex(65_536);
+        node.write_all("step\n".repeat(2000).as_bytes()).await.unwrap();
+
+        let ended = CancellationToken::new();
+        let (to, mut reader) = tokio::io::duplex(100);
+        let mut output = String::new();
+        tokio::join!(copy_lines(Some(pipe), "a-1 | ", to, &ended), async {
+            ended.cancel();
+            sleep(Duration::from_secs(60)).await;
+            reader.read_to_string(&mut output).await.unwrap();
+        });
+
+        assert!(output == "a-1 | step\n".repeat(2000));
     }
 }
