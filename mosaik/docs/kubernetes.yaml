@@ -38,11 +38,12 @@ metadata:
 spec:
   serviceName: my-app
   replicas: 3
-  # No member of a strict group is ready alone, so the pods must start together. An update still
-  # replaces one at a time, and waits until it is ready.
+  # No member of a strict group is ready alone, so the pods must start together.
   podManagementPolicy: Parallel
+  # With that, a rolling update would replace a pod while another is down, and ignore the disruption
+  # budget. Evict the pods instead, as "On Kubernetes" in deploying.md shows.
   updateStrategy:
-    type: RollingUpdate
+    type: OnDelete
   selector:
     matchLabels:
       app: my-app

@@ -32,6 +32,8 @@ fn pods() -> Outcome {
     for (_, path) in variables.iter().filter(|it| it.1.starts_with('/')) {
         assert!(values(MANIFEST, "mountPath").any(|mount| path.starts_with(mount)), "{path}");
     }
+    // A rolling update of parallel pods would replace one while another is down.
+    assert_eq!(Vec::from_iter(values(MANIFEST, "type")), ["OnDelete"]);
     run(MANIFEST, values(MANIFEST, "serviceName").next().unwrap(), "/keys", &variables)
 }
 
