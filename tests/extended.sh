@@ -9,8 +9,7 @@ cd "$(dirname "$0")/.."
 cargo test --locked --workspace --lib --test extended --test reach --no-run
 
 # The tests would build the examples themselves, and slow each other down.
-cargo build --locked --examples
-cargo build --locked --workspace --example attested --example traced
+cargo build --locked --workspace --examples
 
 list_unit_tests() {
     cargo test --locked --quiet --lib "$@" -- --list | sed -n 's/: test$//p' | sort

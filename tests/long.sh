@@ -8,8 +8,10 @@ cd "$(dirname "$0")/.."
 mapfile -t long < <(git grep -h -A4 '#\[ignore = "long"\]' -- '*.rs' | sed -n 's/.*fn \(\w*\)(.*/\1/p')
 [ "${#long[@]}" -eq "$(git grep '#\[ignore = "long"\]' -- '*.rs' | wc -l)" ] ||
     { echo "a mark is not followed by the name of its test" >&2; exit 1; }
-cargo test --locked --test '*' -- --ignored "${long[@]}" "$@"
 
-# With `-p`, cargo would choose other features, and compile all dependencies again.
-cargo test --locked --workspace --lib --test extended -- --ignored "${long[@]}" "$@"
+# With `-p`, cargo would choose other features, and compile all dependencies again. The tests would build
+# the examples themselves, and slow each other down.
+cargo build --locked --workspace --examples
+mapfile -t programs < <(ls tests/basic)
+cargo test --locked --workspace --lib "${programs[@]/#/--test=}" --test extended -- --ignored "${long[@]}" "$@"
 cargo test --locked --workspace --test seeds -- "$@"

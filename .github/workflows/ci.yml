@@ -10,7 +10,23 @@ permissions:
 
 jobs:
   ci:
+    name: ${{ matrix.check }}
     runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    strategy:
+      fail-fast: false
+      matrix:
+        check:
+          - run
+          - full docs dependencies features
+          - full systems newest
+          - full long
+          - full faults
+          - full guide
+          - full releases
+          - full released-tests
+    env:
+      CARGO_TARGET_DIR: ${{ github.workspace }}/target
     steps:
       - uses: actions/checkout@v6
         with:
@@ -23,11 +39,17 @@ jobs:
           rustup toolchain install 1.95.0 --profile minimal --component rustfmt,clippy
           rustup default 1.95.0
 
+      # Jobs build with different features, so each has a cache of its own. Only main writes them.
+      - uses: Swatinem/rust-cache@v2
+        with:
+          key: ${{ matrix.check }}
+          save-if: ${{ github.ref == 'refs/heads/main' }}
+
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
 
-      # .ci/run can install packages only as root. The runner already has gcc, npm and Chromium.
+      # The scripts can install packages only as root. The runner already has gcc, npm and Chromium.
       # Ubuntu restricts the user namespaces in which tests build their networks.
       - name: Prepare the runner
         run: |
@@ -35,4 +57,4 @@ jobs:
           sudo apt-get install -y -qq iproute2 nftables python3-venv
           sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
 
-      - run: .ci/run
+      - run: .ci/${{ matrix.check }}

@@ -15,21 +15,12 @@ use serde_json::Value;
 /// # Panics
 /// If it does not compile.
 pub fn example(name: &'static str) -> PathBuf {
-    build_once(name, &[])
-}
-
-/// Like [`example`], for one that needs a feature which only the extended tests turn on.
-pub fn example_with_features(name: &'static str) -> PathBuf {
-    build_once(name, &["--workspace"])
-}
-
-fn build_once(name: &'static str, options: &[&str]) -> PathBuf {
     static BUILT: Mutex<BTreeMap<&str, PathBuf>> = Mutex::new(BTreeMap::new());
     let mut built = BUILT.lock().unwrap_or_else(PoisonError::into_inner);
-    built.entry(name).or_insert_with(|| build(name, options)).clone()
+    built.entry(name).or_insert_with(|| build(name)).clone()
 }
 
-fn build(name: &str, options: &[&str]) -> PathBuf {
+fn build(name: &str) -> PathBuf {
     let mut cargo = cargo();
     cargo.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/.."));
     cargo.args([
@@ -39,7 +30,8 @@ fn build(name: &str, options: &[&str]) -> PathBuf {
         "--example",
         name,
     ]);
-    cargo.args(options);
+    // With the features of this test's own build, the library is not compiled again.
+    cargo.args(cfg!(feature = "workspace").then_some("--workspace"));
     cargo.args((!cfg!(debug_assertions)).then_some("--release"));
     let output = cargo.output().expect("cargo runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
@@ -56,7 +48,8 @@ fn build(name: &str, options: &[&str]) -> PathBuf {
 #[must_use]
 pub fn cargo() -> Command {
     let mut cargo = Command::new(env!("CARGO"));
-    // Build scripts watch the variables that cargo has set for this test, and would run again.
+    // Build scripts watch the variables that cargo and `.ci/timed` have set for this test, and would run again.
+    cargo.env_remove("RUSTC_BOOTSTRAP");
     for (key, _) in env::vars_os() {
         if ["CARGO_PKG_", "CARGO_MANIFEST_"].iter().any(|it| key.to_string_lossy().starts_with(it))
         {

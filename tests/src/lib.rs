@@ -31,7 +31,7 @@ pub mod tickets;
 pub mod unix;
 
 pub use counter::{Counter, PANIC, execute_with_retry};
-pub use examples::{cargo, example, example_with_features};
+pub use examples::{cargo, example};
 pub use process::{NodeProcess, Process, http_get, http_request};
 
 /// The polling interval of [`eventually`].

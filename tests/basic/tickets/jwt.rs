@@ -160,7 +160,7 @@ fn signing_key(algorithm: JwtAlgorithm) -> (SigningKey, Value) {
 }
 
 #[test]
-#[ignore = "needs PyJWT, which `.ci/run` installs; `MOSAIK_PYTHON` names the Python that has it"]
+#[ignore = "needs PyJWT, which `.ci/full` installs; `MOSAIK_PYTHON` names the Python that has it"]
 fn our_tokens_pass_in_pyjwt() {
     let python = env::var("MOSAIK_PYTHON").unwrap_or_else(|_| "python3".to_owned());
     let tokens = ALGORITHMS.map(|algorithm| {

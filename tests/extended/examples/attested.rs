@@ -3,12 +3,12 @@
 use std::process::Command;
 
 use mosaik::tee::Measurement;
-use mosaik_tests::{example_with_features, unique_name};
+use mosaik_tests::{example, unique_name};
 use simulated_tee::tdx::Domain;
 
 /// Returns the output of a run, or its errors. The example bounds its own time.
 fn run(arguments: &[&str]) -> Result<String, String> {
-    let mut command = Command::new(example_with_features("attested"));
+    let mut command = Command::new(example("attested"));
     let output = command
         .args(["--network", &unique_name(), "--mdns=false"])
         .args(arguments)

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use mosaik_tests::{Process, example_with_features, secs};
+use mosaik_tests::{Process, example, secs};
 
 /// Returns the printed tree with letters for the nodes' ids, without times and the group's id. The
 /// children of the last handler are sorted, because they begin on different nodes.
@@ -26,7 +26,7 @@ fn shape(lines: &[String]) -> Vec<String> {
 
 #[test]
 fn one_trace_spans_three_nodes_as_the_guide_shows() {
-    let mut process = Process::start(&mut Command::new(example_with_features("traced"))).unwrap();
+    let mut process = Process::start(&mut Command::new(example("traced"))).unwrap();
     let lines: Vec<_> = std::iter::from_fn(|| process.line_within(secs(60))).collect();
     let status = process.end_within(secs(10)).unwrap();
     assert!(status.is_some_and(|status| status.success()), "{status:?}: {lines:?}");
