@@ -52,7 +52,7 @@ pub enum ItemFailure {
         /// The last error.
         error: String,
     },
-    /// A stage has panicked three times, or could not send its response.
+    /// A stage has panicked three times or more, or could not send its response.
     #[error(
         "{stage} has panicked three times, or could not send its response; see its handlers' logs"
     )]

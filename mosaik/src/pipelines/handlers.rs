@@ -1,14 +1,14 @@
 //! Assigns the waiting items of one stage to its handlers, without I/O.
 
-use std::{collections::BTreeMap, ops::Range, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use tokio::{sync::oneshot, time::Instant};
 
 use super::{
-    load::{Assignment, HandlerLoad},
+    load::{Assignment, EndedCall, HandlerLoad},
     retry::Blame,
 };
-use crate::{functions::AttemptError, id::PeerId};
+use crate::id::PeerId;
 
 /// An item's request for a handler.
 pub(super) struct HandlerRequest {
@@ -92,35 +92,35 @@ impl HandlerTable {
         self.assign();
     }
 
-    /// Records the end of a call at a handler.
-    pub(super) fn release(
-        &mut self,
-        assignment: Assignment,
-        call: Range<Instant>,
-        error: Option<&AttemptError>,
-    ) {
-        let Some(handler) = self.handlers.get_mut(&assignment.peer) else { return };
+    /// Records the end of a call at a handler. Returns whose fault a panic or a timeout is, given the
+    /// handlers at which the item has failed before.
+    pub(super) fn release(&mut self, call: &EndedCall<'_>, failed_at: &[PeerId]) -> Blame {
+        let peer = call.assignment.peer;
+        let Some(handler) = self.handlers.get_mut(&peer) else { return Blame::Unknown };
         handler.end_call();
-        handler.record_refusal(error, call.end);
-        handler.record_progress(assignment, call, error, self.timeout);
-        self.assign();
-    }
+        handler.record_refusal(call.error, call.time.end);
+        handler.record_progress(call, self.timeout);
 
-    /// Decides whose fault a panic or a timeout at this handler is, after its release.
-    pub(super) fn blame(&self, peer: PeerId, failed_at: &[PeerId]) -> Blame {
-        let Some(handler) = self.handlers.get(&peer) else { return Blame::Unknown };
-        let has_untried = self
-            .handlers
-            .iter()
-            .any(|(other, load)| *other != peer && load.is_serving() && !failed_at.contains(other));
-
-        if has_untried && (handler.is_broken() || !handler.has_responded) {
+        let handler = &self.handlers[&peer];
+        let blame = if call.error.is_none() || handler.has_overtaken(call) {
+            Blame::Item
+        } else if (handler.is_broken() || handler.responded_to.is_none())
+            && self.has_untried(&[failed_at, &[peer]].concat())
+        {
             Blame::Handler
         } else if handler.is_broken() {
             Blame::Unknown
         } else {
             Blame::Item
-        }
+        };
+
+        self.assign();
+        blame
+    }
+
+    /// Returns true if a handler serves at which an item has not failed.
+    fn has_untried(&self, failed_at: &[PeerId]) -> bool {
+        self.handlers.iter().any(|(peer, load)| load.is_serving() && !failed_at.contains(peer))
     }
 
     /// Gives each waiting item the best handler with capacity, oldest first.
@@ -135,10 +135,7 @@ impl HandlerTable {
             }
 
             let is_untried = |peer: &PeerId| !request.failed_at.contains(peer);
-            let has_untried = self
-                .handlers
-                .iter()
-                .any(|(peer, handler)| is_untried(peer) && handler.is_serving());
+            let has_untried = self.has_untried(&request.failed_at);
             let best = self
                 .handlers
                 .iter()
@@ -156,20 +153,25 @@ impl HandlerTable {
         }
     }
 
-    /// Gives one item to a broken handler whose pause has ended.
+    /// Gives one item to each broken handler whose pause has ended.
     fn probe(&mut self) {
         let Some(now) = self.updated_at else { return };
-        let has_serving = self.handlers.values().any(HandlerLoad::is_serving);
-        let due = self.handlers.iter().find(|(_, load)| load.is_due_for_probe(has_serving, now));
-        let Some((&peer, _)) = due else { return };
+        let has_serving = self.has_untried(&[]);
+        let due = self.handlers.iter().filter(|(_, load)| load.is_due_for_probe(has_serving, now));
 
-        // The items take turns, so that bad ones do not make a sound handler look broken for good, and no
-        // good one uses up its `retry_for`.
-        let freshest = self.waiting.iter().min_by_key(|(_, request)| request.runs);
-        if let Some((&sequence, request)) = freshest
-            && (request.runs == 0 || !has_serving)
-        {
-            self.give(sequence, peer);
+        for peer in Vec::from_iter(due.map(|(peer, _)| *peer)) {
+            // An item that has failed goes to a handler that serves, if it has one left to try.
+            let may_probe = |request: &HandlerRequest| {
+                let is_fresh = request.runs == 0 && !request.failed_at.contains(&peer);
+                is_fresh || !self.has_untried(&request.failed_at)
+            };
+
+            // The items take turns, so that bad ones do not make a sound handler look broken for good,
+            // and no good one uses up its `retry_for`. The newest is first, as the least like those that failed.
+            let waiting = self.waiting.iter().rev().filter(|(_, request)| may_probe(request));
+            if let Some((&sequence, _)) = waiting.min_by_key(|(_, request)| request.runs) {
+                self.give(sequence, peer);
+            }
         }
     }
 
@@ -177,7 +179,7 @@ impl HandlerTable {
         let Some(request) = self.waiting.remove(&sequence) else { return };
         let Some(handler) = self.handlers.get_mut(&peer) else { return };
 
-        let assignment = Assignment { peer, sequence, calls: handler.calls + 1 };
+        let assignment = handler.assignment(peer, sequence);
         if request.assigned.send(assignment).is_ok() {
             self.assignments += 1;
             handler.begin_call(request.is_suspect, self.assignments);
@@ -190,6 +192,7 @@ mod tests {
     use iroh::SecretKey;
 
     use super::*;
+    use crate::functions::AttemptError;
 
     fn peer(seed: u8) -> PeerId {
         SecretKey::from_bytes(&[seed; 32]).public()
@@ -203,11 +206,10 @@ mod tests {
         let connected = handlers.iter().map(|&(seed, rank)| (peer(seed), rank));
         table.update(connected.collect(), Instant::now());
 
-        let first_calls = Vec::from_iter(
-            (0..handlers.len() as u64)
-                .map(|sequence| request(&mut table, sequence, false).try_recv().unwrap()),
-        );
-        first_calls.into_iter().for_each(|call| respond(&mut table, call));
+        let first_calls = (0..).map_while(|at| request(&mut table, at, false).try_recv().ok());
+        for call in Vec::from_iter(first_calls) {
+            respond(&mut table, call);
+        }
         table
     }
 
@@ -222,9 +224,14 @@ mod tests {
         handler
     }
 
-    fn respond(table: &mut HandlerTable, call: Assignment) {
+    fn end(table: &mut HandlerTable, assignment: Assignment, error: Option<&AttemptError>) {
         let now = Instant::now();
-        table.release(call, now..now, None);
+        let call = EndedCall { assignment, time: now..now, error, first_panic: None, jitter: 1.0 };
+        table.release(&call, &[]);
+    }
+
+    fn respond(table: &mut HandlerTable, assignment: Assignment) {
+        end(table, assignment, None);
     }
 
     #[test]
@@ -250,6 +257,25 @@ mod tests {
 
         respond(&mut table, hanging);
         assert_eq!(retry.try_recv().unwrap().peer, peer(1));
+    }
+
+    #[test]
+    fn broken_handler_is_probed_only_with_items_that_have_no_better_one() {
+        let mut table = table(64, &[(1, 0), (2, 1)]);
+        let now = Instant::now();
+        for sequence in 0..2 {
+            let call = request(&mut table, sequence, false).try_recv().unwrap();
+            end(&mut table, call, Some(&AttemptError::Panicked));
+        }
+        table.update(vec![(peer(1), 0), (peer(2), 1)], now + TIMEOUT);
+
+        // The first item is one that the broken handler cannot read, the second one that the other cannot.
+        for (runs, failed_at, goes_to) in [(0, 1, 2), (1, 2, 1)] {
+            let (assigned, mut handler) = oneshot::channel();
+            let failed_at = vec![peer(failed_at)];
+            table.request(2, HandlerRequest { is_suspect: false, runs, failed_at, assigned });
+            assert_eq!(handler.try_recv().unwrap().peer, peer(goes_to));
+        }
     }
 
     #[test]

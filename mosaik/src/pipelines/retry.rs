@@ -64,7 +64,7 @@ impl Retries {
 
         let has_run = !matches!(error, Busy | Unavailable(_) | Unsupported(_) | CutItem(_));
         self.runs = self.runs.saturating_add(u32::from(has_run));
-        self.panics += u32::from(*error == Panicked && blame == Blame::Item);
+        self.panics += u32::from(*error == Panicked && blame != Blame::Handler);
         self.lost_handlers += u32::from(*error == Lost);
 
         match error {
@@ -73,16 +73,19 @@ impl Retries {
             }
             Lost | Busy | Unavailable(_) | Interrupted => Ok(Duration::ZERO),
             Panicked | TimedOut if blame == Blame::Handler => Ok(Duration::ZERO),
-            Panicked if self.panics == MAX_CRASHES => {
+            Panicked
+                if self.panics >= MAX_CRASHES
+                    && (blame == Blame::Item || time >= self.time_left) =>
+            {
                 Err(ItemFailure::Panicked { stage: stage.into() })
             }
-            Panicked if blame == Blame::Item => Ok(self.pauses.pause()),
+            Panicked => Ok(self.pauses.pause()),
             CutItem(_) | CutResponse(_) => Ok(self.pauses.pause()),
             // The source may have given the handler too many items at once.
             TimedOut if !std::mem::replace(&mut self.has_timed_out, true) => {
                 Ok(self.pauses.pause())
             }
-            Panicked | TimedOut | Unsupported(_) | Returned(_) | NoResult(_) => {
+            TimedOut | Unsupported(_) | Returned(_) | NoResult(_) => {
                 if time >= self.time_left {
                     return Err(ItemFailure::RetriesExhausted {
                         stage: stage.into(),
@@ -90,7 +93,10 @@ impl Retries {
                     });
                 }
                 self.time_left -= time;
-                Ok(self.pauses.pause().min(self.time_left))
+
+                // The calls of several sources may time out only because they overlap.
+                let pause = if *error == TimedOut { time } else { self.pauses.pause() };
+                Ok(pause.min(self.time_left))
             }
         }
     }

@@ -1,6 +1,7 @@
 //! Brings an item through one stage: waits for a handler, calls it, and retries.
 
 use std::{
+    collections::BTreeMap,
     fmt::Debug,
     sync::{
         Arc,
@@ -18,7 +19,7 @@ use tokio::{
 use super::{
     ItemFailure, StageReport,
     handlers::{HandlerRequest, HandlerTable},
-    load::Assignment,
+    load::{Assignment, EndedCall},
     retry::Retries,
     source::Item,
     window::ItemProgress,
@@ -89,6 +90,7 @@ impl StageRunner {
         let is_end = source.is_end(self.position);
         let mut retries = Retries::new(source.retry_for);
         let mut failed_at = Vec::new();
+        let mut first_panics = BTreeMap::new();
 
         loop {
             let attempt = ItemAttempt {
@@ -108,8 +110,17 @@ impl StageRunner {
             let started = Instant::now();
             // Boxed, since the future is large and most items of a full window are not in a call.
             let response = Box::pin(self.caller.call(peer, &request, attempt)).await;
-            let call = started..Instant::now();
-            self.handlers.lock().release(assignment, call, response.as_ref().err());
+            let call = EndedCall {
+                assignment,
+                time: started..Instant::now(),
+                error: response.as_ref().err(),
+                first_panic: first_panics.get(&peer).copied(),
+                jitter: if response.is_ok() { 0.0 } else { source.node.random.fraction() },
+            };
+            let blame = self.handlers.lock().release(&call, &failed_at);
+            if call.error == Some(&AttemptError::Panicked) {
+                first_panics.entry(peer).or_insert(call.time.end);
+            }
 
             // The response of the end goes only into the receipt.
             let response = match response {
@@ -124,7 +135,6 @@ impl StageRunner {
                 return Ok(());
             };
 
-            let blame = self.handlers.lock().blame(peer, &failed_at);
             let pause = retries.on_error(self.caller.name(), &error, started.elapsed(), blame);
             item.set_in_doubt(is_end && retries.runs > 0);
             let pause = source.node.random.jittered(pause?, 0.5);

@@ -46,6 +46,11 @@ impl Random {
         if end == 0 { 0 } else { self.with(|rng| rng.random_range(0..end)) }
     }
 
+    /// Returns a number from 0 up to 1.
+    pub(crate) fn fraction(&self) -> f64 {
+        self.with(|rng| rng.random_range(0.0..1.0))
+    }
+
     /// `interval` times a factor uniform in `1 - jitter ..= 1 + jitter`, cut to what a duration holds.
     pub(crate) fn jittered(&self, interval: Duration, jitter: f64) -> Duration {
         let jitter = jitter.clamp(0.0, 1.0);

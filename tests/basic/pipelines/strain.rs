@@ -52,7 +52,64 @@ async fn burst_takes_the_time_that_one_core_needs(nodes: [Network; 5]) {
     // A light item raises the share, which the heavy ones then overrun once.
     burst(&uploads, 1, 0).await;
     let after_light_item = burst(&uploads, 200, 6).await;
-    assert!(after_light_item < secs(155), "{after_light_item:?}");
+    assert!(after_light_item < secs(185), "{after_light_item:?}");
+}
+
+#[mosaik::network_test(sim, timeout = "3h")]
+async fn burst_of_long_calls_on_one_core_fails_no_item(nodes: [Network; 5]) {
+    let _handler = serve_on_one_core(&nodes[4], secs(1));
+    let (members, _) = start(&nodes).await;
+
+    for seconds in [7, 11, 20] {
+        let time = burst(&upload::open(&nodes[0], &members[0]), 20, seconds).await;
+        assert!(time < secs(20 * seconds as u64 + 130), "{seconds} s each: {time:?}");
+    }
+}
+
+#[mosaik::network_test(sim, timeout = "3h", seeds = 3)]
+async fn sources_that_overload_a_handler_together_fail_no_item(nodes: [Network; 5]) {
+    let _handler = serve_on_one_core(&nodes[4], Duration::from_millis(500));
+    let (members, _) = start(&nodes).await;
+
+    for (sources, items, bytes) in [(8, 5, 8), (4, 1, 20)] {
+        let sources = Vec::from_iter((0..sources).map(|_| upload::open(&nodes[0], &members[0])));
+        let times = join_all(sources.iter().map(|source| burst(source, items, bytes))).await;
+        assert!(times.iter().all(|time| *time < secs(600)), "{times:?}");
+    }
+}
+
+#[mosaik::network_test(sim, timeout = "1h")]
+async fn good_item_passes_a_run_of_bad_ones_which_then_fail(nodes: [Network; 4]) {
+    let _handler = check::serve_with(&nodes[0], async |number, _| {
+        assert!(number % KEYS != 0, "a bad item");
+        Ok(Ok(number))
+    });
+    let (_members, pipeline) = start(&nodes).await;
+
+    let mut bad = Vec::new();
+    for number in 0..20 {
+        bad.push(pipeline.submit(number * KEYS).await.unwrap());
+    }
+    sleep(secs(40)).await;
+
+    timeout(secs(3), pipeline.submit(1).await.unwrap()).await.unwrap().unwrap().unwrap();
+    assert!(timeout(secs(15), join_all(bad)).await.unwrap().iter().all(Result::is_err));
+}
+
+#[mosaik::network_test(sim, timeout = "1h")]
+async fn item_that_hangs_holds_no_other_key_back(nodes: [Network; 4]) {
+    let _handler = check::serve_with(&nodes[0], async |number, _| match number {
+        0 => std::future::pending().await,
+        number => Ok(Ok(number)),
+    });
+    let (_members, pipeline) = start(&nodes).await;
+
+    let hanging = pipeline.submit(0).await.unwrap();
+    for _ in 0..10 {
+        timeout(secs(2), pipeline.submit(1).await.unwrap()).await.unwrap().unwrap().unwrap();
+        sleep(secs(35)).await;
+    }
+    assert!(timeout(secs(60), hanging).await.unwrap().is_err());
 }
 
 #[mosaik::network_test(sim, timeout = "1h")]
@@ -69,13 +126,14 @@ async fn burst_takes_the_time_that_a_slow_link_needs(nodes: [Network; 5]) {
 #[mosaik::network_test(sim)]
 async fn slow_handler_that_works_in_parallel_gets_64_items_at_a_time(nodes: [Network; 4]) {
     let handler = check::serve_with(&nodes[0], async |number, _| {
-        sleep(secs(1)).await;
+        // Nearly the whole timeout.
+        sleep(Duration::from_millis(2900)).await;
         Ok(Ok(number))
     });
     let (_members, pipeline) = start(&nodes).await;
 
     submit(&pipeline, 0..1000).await;
-    sleep(Duration::from_millis(10_500)).await;
+    sleep(secs(36)).await;
     assert_eq!(handler.unwrap().stats().inflight(), 64);
 }
 
@@ -112,7 +170,7 @@ async fn items_outlast_an_only_handler_that_hangs_or_panics(nodes: [Network; 4])
 
         drop(broken);
         let _mended = check::serve(&nodes[0]);
-        mosaik_tests::eventually(secs(10), "all items", || pipeline.report().window == 0).await;
+        mosaik_tests::eventually(secs(130), "all items", || pipeline.report().window == 0).await;
     }
     assert_applied(&members[0], receipts).await;
 }
