@@ -48,10 +48,12 @@ async fn value_that_is_read_back_as_another_or_not_at_all_is_refused([node]: [Ne
         Square { width: u8 },
         Oblong { width: u8, height: u8 },
         Other(Vec<Value>),
+        Area(rust_decimal::Decimal),
     }
 
     let cell = Cell::<Shape>::new(&node, "shape");
     soon(cell.when().online()).await;
+    cell.write(Shape::Area(-rust_decimal::Decimal::ZERO)).await.unwrap();
     cell.write(Shape::Square { width: 1 }).await.unwrap();
 
     let cut = cell.write(Shape::Oblong { width: 2, height: 3 }).await.unwrap_err();

@@ -164,3 +164,11 @@ fn addresses_and_variants_with_aliases_have_their_json_forms_at_any_position() {
     assert_eq!(schema.decode(&bytes).unwrap().to_string(), text);
     assert_eq!(schema.encode(&json(&text)).unwrap(), bytes);
 }
+
+#[test]
+fn number_beyond_a_floats_range_is_refused_also_as_text() {
+    let fits = |text: &str| {
+        crate::schema::schema_of::<f32>().encode(&DynamicValue::Text(text.into())).is_ok()
+    };
+    assert_eq!(["1e30", "inf", "1e50"].map(fits), [true, true, false]);
+}

@@ -195,6 +195,8 @@ impl<'a> ValueWriter<'a> {
     /// Appends a leaf; `None` if the value is not of its kind or out of its range.
     fn leaf(&mut self, leaf: Leaf, value: &DynamicValue) -> Option<()> {
         let text = if let DynamicValue::Text(text) = value { Some(text) } else { None };
+        // A number that is too large parses as infinite, which only `inf` may.
+        let is_word = text.is_some_and(|text| !text.contains(|c: char| c.is_ascii_digit()));
         match leaf {
             Leaf::Unit => (*value == DynamicValue::Null).then_some(()),
             Leaf::Bool => self.put(parse::<bool>(value)),
@@ -208,11 +210,8 @@ impl<'a> ValueWriter<'a> {
             Leaf::U32 => self.put(parse::<u32>(value)),
             Leaf::U64 => self.put(parse::<u64>(value)),
             Leaf::U128 => self.put(parse::<u128>(value)),
-            // A number that is too large parses as infinite.
-            Leaf::F32 => {
-                self.put(parse::<f32>(value).filter(|number| number.is_finite() || text.is_some()))
-            }
-            Leaf::F64 => self.put(parse::<f64>(value)),
+            Leaf::F32 => self.put(parse::<f32>(value).filter(|float| float.is_finite() || is_word)),
+            Leaf::F64 => self.put(parse::<f64>(value).filter(|float| float.is_finite() || is_word)),
             Leaf::Char => self.put(text?.parse::<char>().ok()),
             Leaf::Str => self.put(text),
             Leaf::Bytes => self.put(bytes_of(value)),

@@ -121,14 +121,16 @@ fn check_json(code: TypeCode, value: &dyn ErasedValue) -> Result<(), EncodeError
     let (again, mut read) = json::texts_of(|| code.rewrite(&bytes));
     if again.is_none() {
         return Err(refusal(
-            "its own type refuses it; check `skip_serializing_if`, and the keys of its maps",
+            "its own type refuses it; check `skip_serializing_if`, the depth, and under `tag`, `untagged` or `flatten` also keys that are no text and integers of 128 bits",
         ));
     }
 
-    // A hash map or set that was read has another order.
+    // A hash map or set that was read has another order, and a decimal zero has lost its sign.
     if read != written {
-        read.sort_unstable();
-        written.sort_unstable();
+        for text in [&mut read, &mut written] {
+            text.retain(|byte| *byte != b'-');
+            text.sort_unstable();
+        }
     }
     if read != written {
         return Err(refusal(

@@ -9,7 +9,7 @@ use crate::{
         earlier::EarlierVersion, translate_machine,
     },
     id::UniqueId,
-    schema::checked_schema_of,
+    schema::{checked_schema_of, json},
 };
 
 /// Converts the state of the previous version of a state machine; see [`StateMachine::migration`].
@@ -41,7 +41,7 @@ impl<M: StateMachine> Migration<M> {
             host: Arc::new(move || Box::new(MachineHost::new(previous.clone()))),
             convert: Arc::new(move |state| {
                 let state = Previous::restore(state).map_err(|error| error.to_string())?;
-                convert(state).snapshot().map_err(|error| error.to_string())
+                json::as_state(|| convert(state).snapshot()).map_err(|error| error.to_string())
             }),
         });
         Self { earlier, to: PhantomData }

@@ -226,7 +226,7 @@ impl<T> OutboxBatch<T> {
     {
         let warning = Once::new();
         self.map(|item| {
-            schema::encode(&item).unwrap_or_else(|error| {
+            schema::json::as_state(|| schema::encode(&item)).unwrap_or_else(|error| {
                 warning
                     .call_once(|| tracing::warn!(%error, "an item of an outbox cannot be encoded"));
                 Bytes::new()
