@@ -167,6 +167,12 @@ pub struct ConfigBuilder(Config);
 config_error!(ConfigBuilderError);
 
 impl ConfigBuilder {
+    /// Sets [`Config::graceful_departure_window`].
+    pub fn with_graceful_departure_window(mut self, window: Duration) -> Self {
+        self.0.graceful_departure_window = window;
+        self
+    }
+
     /// Sets how many events a slow listener may fall behind.
     pub fn with_events_backlog(mut self, events: usize) -> Self {
         self.0.events_backlog = events;
