@@ -43,6 +43,8 @@ summarize() {
     fi
 }
 trap summarize EXIT
+trap 'exit 130' INT
+trap 'exit 143' TERM HUP
 
 # Builds go to a folder that outlasts the clone, so a machine compiles third-party crates only once.
 use_lasting_build_folder() {
