@@ -122,6 +122,7 @@ impl LocalCluster {
         stop_at_hangup().map_err(StartError::Signals)?;
         let kill = CancellationToken::new();
         let mut processes = Vec::new();
+        let mut has_returned = false;
 
         let served = start::serve(settings, async |networks: N| {
             let network = networks.all()[0].share();
@@ -138,7 +139,10 @@ impl LocalCluster {
                 std::future::pending().await
             };
             select! {
-                code = own_roles(networks), if has_own_roles => code,
+                code = own_roles(networks), if has_own_roles => {
+                    has_returned = true;
+                    code
+                }
                 () = supervisor::ended(&processes) => ExitCode::SUCCESS,
                 never = announced => never,
             }
@@ -162,7 +166,9 @@ impl LocalCluster {
             }
         }
 
-        let has_failed = processes.iter().any(RoleProcesses::has_failed);
+        // The parent's own role may kill a node on purpose, as a demo does, and then has the last word.
+        let has_failed =
+            processes.iter().any(|role| role.has_failed() || role.was_killed() && !has_returned);
         Ok(Outcome::returned(match outcome?.exit_code() {
             ExitCode::SUCCESS if has_failed => ExitCode::FAILURE,
             code => code,

@@ -52,6 +52,8 @@ pub(super) struct RoleProcesses {
 #[derive(Default)]
 struct RoleEnds {
     has_failed: AtomicBool,
+    /// True if a signal has ended a node.
+    was_killed: AtomicBool,
     /// The number of nodes that have ended with success, at least once.
     finished: AtomicUsize,
 }
@@ -92,6 +94,10 @@ impl RoleProcesses {
         self.ends.has_failed.load(Relaxed)
     }
 
+    pub(super) fn was_killed(&self) -> bool {
+        self.ends.was_killed.load(Relaxed)
+    }
+
     pub(super) fn finished(&self) -> usize {
         self.ends.finished.load(Relaxed)
     }
@@ -121,7 +127,10 @@ async fn supervise(mut node: NodeCommand, requests: StopRequests, ends: Arc<Role
             ends.finished.fetch_add(1, Relaxed);
         }
         // A kill that the user has asked for is no failure of the node.
-        ends.has_failed.fetch_or(!is_success && !requests.kill.is_cancelled(), Relaxed);
+        if !is_success && !requests.kill.is_cancelled() {
+            let by_signal = status.as_ref().is_ok_and(|status| status.code().is_none());
+            if by_signal { &ends.was_killed } else { &ends.has_failed }.store(true, Relaxed);
+        }
 
         let name = &node.name;
         match status {
