@@ -13,5 +13,6 @@ mapfile -t long < <(git grep -h -A4 '#\[ignore = "long"\]' -- '*.rs' | sed -n 's
 # the examples themselves, and slow each other down.
 cargo build --locked --workspace --examples
 mapfile -t programs < <(ls tests/basic)
-cargo test --locked --workspace --lib "${programs[@]/#/--test=}" --test extended -- --ignored "${long[@]}" "$@"
+cargo test --locked --workspace --no-fail-fast --lib "${programs[@]/#/--test=}" --test extended -- \
+    --ignored "${long[@]}" "$@"
 cargo test --locked --workspace --test seeds -- "$@"
