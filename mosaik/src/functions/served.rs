@@ -179,6 +179,11 @@ impl ServedFunction {
             let serve = serve.clone();
             let refusals = log.clone();
             Box::pin(async move {
+                let is_item = context.item.is_some();
+                if is_item && sealed::within(zone, || schema::cuts_json::<Req>(&request)) {
+                    return Err(CloseReason::ItemCut);
+                }
+
                 let decoded = sealed::within(zone, || schema::decode(&request));
                 // It may hold the packets that it came in.
                 drop(request);

@@ -74,8 +74,14 @@ impl StageRunner {
         drop(request);
 
         let mut value = None;
-        let mut read =
-            |response: StageResponse| response.decode::<Res, E>().map(|read| value = Some(read));
+        let is_end = item.source().is_end(self.position);
+        let mut read = |response: StageResponse| {
+            // The response of the end goes only into the receipt.
+            if !is_end {
+                response.check_whole::<Res>()?;
+            }
+            response.decode::<Res, E>().map(|read| value = Some(read))
+        };
         self.run_encoded(item, encoded, &mut read).await?;
         Ok(value.expect("a stage succeeds only with a response"))
     }
@@ -122,11 +128,6 @@ impl StageRunner {
                 first_panics.entry(peer).or_insert(call.time.end);
             }
 
-            // The response of the end goes only into the receipt.
-            let response = match response {
-                Ok(response) if !is_end => response.check_whole().map(|()| response),
-                other => other,
-            };
             let bytes = response.as_ref().map_or(0, StageResponse::bytes);
             let Err(error) = response.and_then(&mut *read) else {
                 item.set_progress(ItemProgress { stage: self.position + 1, error: None });

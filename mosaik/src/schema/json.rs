@@ -18,6 +18,7 @@
 mod exact;
 pub(super) mod features;
 mod scope;
+mod texts;
 mod unique_keys;
 
 use std::{
@@ -33,11 +34,11 @@ use serde::{
 };
 
 pub(crate) use self::scope::as_state;
-pub(super) use self::scope::texts_of;
 use self::{
     exact::{ExactJson, JsonLoss},
     unique_keys::UniqueKeys,
 };
+pub(super) use self::{scope::texts_of, texts::is_same_json};
 use super::{
     codec::explained,
     reflect::{is_tracer, json_sample},
@@ -87,7 +88,7 @@ pub fn serialize<T: Serialize + ?Sized, S: Serializer>(
         Some(loss) => return Err(refuse(&loss.message())),
         None => {}
     }
-    scope::record(&text);
+    scope::record(|texts| texts.written.push(text.clone()));
     JsonText { mosaik_json: text }.serialize(out)
 }
 
@@ -119,6 +120,7 @@ pub fn deserialize<'de, T: DeserializeOwned, D: Deserializer<'de>>(
     }
 
     let text = JsonText::deserialize(input)?.mosaik_json;
+    scope::record(|texts| texts.read.push(text.clone()));
     match is_tracer::<D>() {
         true => json_sample().ok_or_else(|| de::Error::custom("the type refuses all samples")),
         false => features::read(&text).map_err(de::Error::custom),

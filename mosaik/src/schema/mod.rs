@@ -45,6 +45,6 @@ pub use encoded::Encoded;
 pub use identity::Identity;
 pub use reflect::schema_of;
 pub use shape::{Fingerprint, Schema};
-pub(crate) use symmetry::{Sent, UnreadablePart, check_sent};
+pub(crate) use symmetry::{Sent, UnreadablePart, check_sent, cuts_json};
 pub use symmetry::{checked_schema_of, encode_sent, encode_sent_into};
 pub(crate) use type_name::released_type_name;

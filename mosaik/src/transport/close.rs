@@ -106,6 +106,8 @@ codes! {
     CallNotAllowed = 11_403,
     /// The function is not served there (any more).
     FunctionNotFound = 11_404,
+    /// The handler's types would drop a value of a pipeline's item.
+    ItemCut = 11_422,
     /// The function panicked, or its response could not be sent.
     HandlerFailure = 11_500,
     /// The handler has reached its limit of concurrent calls.

@@ -24,6 +24,8 @@ use crate::{
     util::{fmt::shown, sync::Mutex},
 };
 
+/// What an error says for a part of JSON. Its keys may be data, and are not shown.
+pub(super) const JSON_PART: &str = "a field or variant inside JSON";
 /// The most resolutions that a node keeps. Beyond it, all handlers send their layouts again.
 const MAX_RESOLUTIONS: usize = 1024;
 
@@ -224,14 +226,19 @@ pub(super) struct ResponseDecoder {
 
 impl ResponseDecoder {
     /// Returns the part of a response that [`Self::decode`] drops, since this node's type lacks it.
-    pub(super) fn dropped_part(&self, value: &[u8]) -> Option<Box<str>> {
-        let conversion = &self.conversions.as_ref()?.response;
-        if conversion.limits().is_empty() {
-            return None;
+    pub(super) fn dropped_part<T: Sent>(&self, value: &[u8]) -> Option<Box<str>> {
+        let mut converted = None;
+        if let Some(CallConversions { response, .. }) = self.conversions.as_deref() {
+            match convert(response, value, Fidelity::Lossless) {
+                Ok(value) => converted = Some(value),
+                Err(error) => {
+                    return convert(response, value, Fidelity::Lossy).ok().map(|_| error.needs());
+                }
+            }
         }
 
-        let error = convert(conversion, value, Fidelity::Lossless).err()?;
-        convert(conversion, value, Fidelity::Lossy).is_ok().then(|| error.needs())
+        let value = converted.as_deref().unwrap_or(value);
+        sealed::within(self.zone, || schema::cuts_json::<T>(value)).then(|| JSON_PART.into())
     }
 
     pub(super) fn decode<T: Sent>(

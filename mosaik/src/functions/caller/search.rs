@@ -486,6 +486,7 @@ fn is_refusal(reason: CloseReason) -> bool {
             | CloseReason::CallNotAllowed
             | CloseReason::TicketsPending
             | CloseReason::HandlerBusy
+            | CloseReason::ItemCut
             | CloseReason::NoCapacity
             | CloseReason::ProtocolViolation
     )

@@ -15,7 +15,7 @@ use tracing::Instrument;
 use super::{
     Caller, CallerState, HandlerCandidate,
     mismatch::log_mismatch,
-    resolution::{PreparedRequest, ResponseDecoder},
+    resolution::{JSON_PART, PreparedRequest, ResponseDecoder},
     route::CallRoute,
     search::{CallAttemptError, HandlerSkipReason, LONGEST_CALL, Search, round_trip},
 };
@@ -87,6 +87,7 @@ impl AttemptError {
             }
             Unsupported(reason) => Self::Unsupported(reason),
             Lossy(reason) => Self::CutItem(reason),
+            Refused(CloseReason::ItemCut) => Self::CutItem(format!("it needs {JSON_PART}")),
             Refused(reason) => Self::Unavailable(format!("the handler refuses: {reason}")),
             OtherTypes(difference) => {
                 Self::Unavailable(format!("the handler has other types: {difference}"))
@@ -124,11 +125,11 @@ impl StageResponse {
     }
 
     /// Fails if decoding would drop a value that the next step may need.
-    pub(crate) fn check_whole(&self) -> Result<(), AttemptError> {
+    pub(crate) fn check_whole<Res: Sent>(&self) -> Result<(), AttemptError> {
         let Some((CallResponseKind::Done, value)) = CallResponseKind::split(&self.1) else {
             return Ok(());
         };
-        match self.0.dropped_part(value) {
+        match self.0.dropped_part::<Res>(value) {
             Some(part) => Err(AttemptError::CutResponse(shown(part.into()))),
             None => Ok(()),
         }

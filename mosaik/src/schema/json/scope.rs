@@ -1,10 +1,12 @@
-//! What the encoder's caller needs from the JSON parts of a value. Serde has no way to pass it along.
+//! What a codec's caller needs from the JSON parts of a value. Serde has no way to pass it along.
 
 use std::{cell::RefCell, thread::LocalKey};
 
+use super::texts::JsonTexts;
+
 thread_local! {
     static IS_STATE: RefCell<bool> = const { RefCell::new(false) };
-    static TEXTS: RefCell<Option<Vec<u8>>> = const { RefCell::new(None) };
+    static TEXTS: RefCell<Option<JsonTexts>> = const { RefCell::new(None) };
 }
 
 /// Gives a variable its former value again, also at a panic.
@@ -33,17 +35,13 @@ pub(super) fn is_state() -> bool {
     IS_STATE.with_borrow(|is_state| *is_state)
 }
 
-/// Encodes a value, and also returns the texts of its JSON parts.
-pub(in crate::schema) fn texts_of<R>(encode: impl FnOnce() -> R) -> (R, Vec<u8>) {
-    let _scope = ScopeGuard::enter(&TEXTS, Some(Vec::new()));
-    let encoded = encode();
-    (encoded, TEXTS.take().unwrap_or_default())
+/// Runs a codec, and also returns the texts of the JSON parts that it has read and written.
+pub(in crate::schema) fn texts_of<R>(codec: impl FnOnce() -> R) -> (R, JsonTexts) {
+    let _scope = ScopeGuard::enter(&TEXTS, Some(JsonTexts::default()));
+    let result = codec();
+    (result, TEXTS.take().unwrap_or_default())
 }
 
-pub(super) fn record(text: &str) {
-    TEXTS.with_borrow_mut(|texts| {
-        if let Some(texts) = texts {
-            texts.extend_from_slice(text.as_bytes());
-        }
-    });
+pub(super) fn record(add: impl FnOnce(&mut JsonTexts)) {
+    TEXTS.with_borrow_mut(|texts| texts.as_mut().map(add));
 }

@@ -42,8 +42,8 @@ use sent::SendTimeCheck;
 
 use crate::util::sync::RwLock;
 pub(crate) use self_describing::UnreadablePart;
-pub(crate) use sent::check_sent;
 pub use sent::{Sent, encode_sent, encode_sent_into};
+pub(crate) use sent::{check_sent, cuts_json};
 
 /// The number of leading bytes of a value that are mutated to test that its parts round-trip.
 const MAX_VARIED: usize = 64;

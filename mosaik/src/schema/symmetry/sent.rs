@@ -107,9 +107,9 @@ fn check_erased(code: TypeCode, value: &dyn ErasedValue) -> Result<(), EncodeErr
 /// Reads a value back, and fails unless its JSON is then the same.
 fn check_json(code: TypeCode, value: &dyn ErasedValue) -> Result<(), EncodeError> {
     let mut bytes = BytesMut::new();
-    let (encoded, mut written) = json::texts_of(|| value.write(&mut bytes));
+    let (encoded, first) = json::texts_of(|| value.write(&mut bytes));
     encoded?;
-    if written.is_empty() {
+    if first.written.is_empty() {
         return Ok(());
     }
 
@@ -118,26 +118,34 @@ fn check_json(code: TypeCode, value: &dyn ErasedValue) -> Result<(), EncodeError
             "its JSON would not be read back as it was written: {cause}"
         ))
     };
-    let (again, mut read) = json::texts_of(|| code.rewrite(&bytes));
+    let (again, second) = json::texts_of(|| code.rewrite(&bytes));
     if again.is_none() {
         return Err(refusal(
             "its own type refuses it; check `skip_serializing_if`, the depth, and under `tag`, `untagged` or `flatten` also keys that are no text and integers of 128 bits",
         ));
     }
 
-    // A hash map or set that was read has another order, and a decimal zero has lost its sign.
-    if read != written {
-        for text in [&mut read, &mut written] {
-            text.retain(|byte| *byte != b'-');
-            text.sort_unstable();
-        }
-    }
-    if read != written {
+    if !json::is_same_json(&first.written, &second.written) {
         return Err(refusal(
             "a part is lost or changed; check the order of `untagged` variants, and `skip_deserializing`",
         ));
     }
     Ok(())
+}
+
+/// Returns true if a `T` that is decoded from these bytes lacks a value of their JSON, since the sender has
+/// another version of a type in it. No schema shows that.
+pub(crate) fn cuts_json<T: Sent>(bytes: &[u8]) -> bool {
+    ANY.load(Ordering::Relaxed) && cuts_json_erased(TypeCode::of::<T>(), bytes)
+}
+
+fn cuts_json_erased(code: TypeCode, bytes: &[u8]) -> bool {
+    if !checked(code).has_json {
+        return false;
+    }
+
+    let (again, texts) = json::texts_of(|| code.rewrite(bytes));
+    again.is_some() && texts.has_lost_value()
 }
 
 /// As [`encode`](codec::encode), with the send-time round-trip check.
