@@ -35,7 +35,7 @@ use super::{
     start::{self, StartError},
 };
 use crate::{
-    Network, PeerId,
+    Network,
     discovery::{NodeTicket, Roles},
     groups::Storage,
     inspect::{RoleReport, Survey},
@@ -302,21 +302,21 @@ async fn wait_until_ready(network: &Network, roles: &Roles, processes: &[RolePro
         survey.refresh(inspector, peers, REPORT_TIMEOUT).await;
         let overview = inspector.overview(&survey);
 
-        let is_child = |peer: &PeerId| *peer != network.local().id();
-        let ready = |name: &str| {
-            let listed = overview.roles.iter().filter(|role| role.name == name);
-            listed.flat_map(|role| &role.ready).filter(|peer| is_child(peer)).count()
-        };
-        let is_complete = started_roles(roles)
-            .zip(processes)
-            .all(|(role, nodes)| ready(&role.name) + nodes.finished() >= usize::from(role.wanted));
+        let children = overview.peers.iter().filter(|peer| peer.id != network.local().id());
+        let is_complete = started_roles(roles).zip(processes).all(|(role, nodes)| {
+            let listed = overview.roles.iter().find(|listed| listed.name == role.name);
+            let ready = children
+                .clone()
+                .filter(|peer| listed.is_some_and(|listed| listed.ready.contains(&peer.id)));
+            nodes.count_started(ready.filter_map(|peer| peer.labels.get("name")))
+                >= usize::from(role.wanted)
+        });
         if is_complete {
             let nodes: u32 = roles.declared().iter().map(|role| u32::from(role.wanted)).sum();
             return report(format_args!("all {nodes} nodes are ready; Ctrl-C stops them"));
         }
 
         if slow_at.take_if(|at| at.elapsed() > Duration::ZERO).is_some() {
-            let children = overview.peers.iter().filter(|peer| is_child(&peer.id));
             for peer in children.filter(|peer| !peer.unready.is_empty()) {
                 let name = peer.labels.get("name").map_or("a node", String::as_str);
                 report(format_args!("{name} is not ready: {}", peer.unready.join("; ")));

@@ -1,12 +1,13 @@
 //! Runs the processes of a local cluster: passes their output on, reports their ends, and stops them.
 
 use std::{
+    collections::BTreeSet,
     fmt,
     io::{self, Write},
     process::{ExitStatus, Stdio},
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -19,7 +20,7 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use crate::system::tasks::Tasks;
+use crate::{system::tasks::Tasks, util::sync::Mutex};
 
 const RESTART_PAUSE: Duration = Duration::from_secs(2);
 /// The most bytes of one line of output. A longer one is split.
@@ -54,8 +55,8 @@ struct RoleEnds {
     has_failed: AtomicBool,
     /// True if a signal has ended a node.
     was_killed: AtomicBool,
-    /// The number of nodes that have ended with success, at least once.
-    finished: AtomicUsize,
+    /// The names of the nodes that have ended with success, at least once.
+    finished: Mutex<BTreeSet<String>>,
 }
 
 /// The requests that end a node.
@@ -98,8 +99,11 @@ impl RoleProcesses {
         self.ends.was_killed.load(Relaxed)
     }
 
-    pub(super) fn finished(&self) -> usize {
-        self.ends.finished.load(Relaxed)
+    /// Counts the nodes that are among the `ready` ones or have finished. One that has restarted may be both.
+    pub(super) fn count_started<'a>(&self, ready: impl Iterator<Item = &'a String>) -> usize {
+        let mut started = self.ends.finished.lock().clone();
+        started.extend(ready.cloned());
+        started.len()
     }
 }
 
@@ -119,12 +123,11 @@ async fn supervise(mut node: NodeCommand, requests: StopRequests, ends: Arc<Role
     #[cfg(windows)]
     node.command.creation_flags(CREATE_NEW_PROCESS_GROUP);
 
-    let mut has_finished = false;
     loop {
         let status = run(&mut node, &requests).await;
         let is_success = status.as_ref().is_ok_and(ExitStatus::success);
-        if is_success && !std::mem::replace(&mut has_finished, true) {
-            ends.finished.fetch_add(1, Relaxed);
+        if is_success {
+            ends.finished.lock().insert(node.name.clone());
         }
         // A kill that the user has asked for is no failure of the node.
         if !is_success && !requests.kill.is_cancelled() {
@@ -234,6 +237,16 @@ mod tests {
 
         let expected = [b"a-1 | one\na-1 | \xff\na-1 | ", long.as_bytes(), b"\na-1 | rest\n"];
         assert!(output == expected.concat());
+    }
+
+    #[tokio::test]
+    async fn restarted_node_does_not_count_for_another() {
+        let role = RoleProcesses::start([].into_iter(), Duration::ZERO, &CancellationToken::new());
+        let [first, second] = ["a-1", "a-2"].map(String::from);
+        role.ends.finished.lock().insert(first.clone());
+
+        assert_eq!(role.count_started([&first].into_iter()), 1);
+        assert_eq!(role.count_started([&second].into_iter()), 2);
     }
 
     #[tokio::test(start_paused = true)]
