@@ -208,11 +208,6 @@ impl InspectRequest {
         matches!(self, Self::Operate { operation: Restore | Write, .. })
     }
 
-    pub(super) fn carries_backup(&self) -> bool {
-        use GroupOperation::{Backup, Restore};
-        matches!(self, Self::Operate { operation: Backup { .. } | Restore, .. })
-    }
-
     pub(super) fn to_bytes(&self) -> Bytes {
         // It is plain data, and all of it can be encoded.
         schema::encode(&(VERSION, self)).unwrap_or_default()

@@ -54,6 +54,28 @@ async fn producer_waits_for_no_tap_and_each_counts_what_it_missed(nodes: [Networ
     }
 }
 
+#[mosaik::network_test(sim, timeout = "1h")]
+async fn tap_goes_on_after_its_reader_has_paused(nodes: [Network; 3]) {
+    const COUNT: u64 = 200;
+    let (producer, peer) = (Reading::producer(&nodes[1]), nodes[1].local().id());
+    let tap = nodes[0].inspector().tap(peer, *producer.stream_id(), TapMode::All);
+    let mut tap = tap.await.unwrap();
+    tokio::spawn(Reading::consumer(&nodes[2]).count());
+
+    // Far more than the link buffers.
+    for _ in 0..COUNT {
+        producer.send(Reading { sensor: "x".repeat(50_000), celsius: 1.0 }).await.unwrap();
+        sleep(secs(3)).await;
+    }
+
+    let mut counted = 0;
+    while counted < COUNT {
+        let batch = within(secs(10), "a batch", tap.next()).await.unwrap().unwrap();
+        counted += batch.values.len() as u64 + batch.missed;
+    }
+    assert_eq!(counted, COUNT);
+}
+
 #[mosaik::function("inspect.warm")]
 async fn warm(reading: Reading, by: u8) -> Result<Reading, Option<String>> {
     let celsius = reading.celsius + f64::from(by);

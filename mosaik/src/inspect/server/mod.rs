@@ -47,7 +47,7 @@ const MAX_WRITES: usize = 8;
 const MAX_CONNECTED: usize = 256;
 /// The time for a request to arrive.
 const ARRIVAL: Duration = Duration::from_secs(5);
-/// The time for which a backup or a restore may pause at the operator, whose pipe may wait for a
+/// The time for which the operator may pause, as when its pipe leads to a pager or waits for a
 /// passphrase. An operator that is gone ends it sooner, with its connection.
 const PIPE_PAUSE: Duration = Duration::from_secs(3600);
 
@@ -131,7 +131,9 @@ impl InspectServer {
         };
 
         let is_upload = request == InspectRequest::Upload;
-        let patience = if request.carries_backup() { PIPE_PAUSE } else { TIMEOUT };
+        // A measurement has no pipe, and takes the place of a backup without a group's key.
+        let is_measurement = matches!(request, InspectRequest::Download(_));
+        let patience = if is_measurement { TIMEOUT } else { PIPE_PAUSE };
         let (pipe, upload) = request.has_upload().then(|| duplex(CHUNK_BYTES)).unzip();
         let (first, feed) =
             match exchange.until_cancelled(self.respond(peer, request, upload)).await? {
