@@ -84,6 +84,7 @@ impl SimConnectionState {
     /// Drops data that is not yet in flight, because a closed end does not retransmit.
     fn forget_unsent(&self, side: usize) {
         let now = Instant::now();
+        with(&self.paths[side], |path| path.close_lane(self.binding));
         let limit = with(&self.paths[side], |path| match path.dead_since() {
             Some(since) => since.min(now),
             None => now + path.latency(),
@@ -155,7 +156,7 @@ impl ConnectionEnd {
 
     /// The arrival time of a small control frame that is sent now.
     pub(super) fn arrival(&self) -> Instant {
-        with(self.outbound_path(), |path| path.arrival(Instant::now(), 0))
+        with(self.outbound_path(), |path| path.arrival(Instant::now(), self.shared.binding, 0))
     }
 
     /// Counts `bytes` as sent and returns their arrival time.
@@ -164,7 +165,7 @@ impl ConnectionEnd {
         shared.net.record(&shared.ids[*side], &shared.ids[1 - side], Event::Sent(bytes));
         with(self.outbound_path(), |path| {
             path.counters.sent(bytes);
-            path.arrival(Instant::now(), bytes)
+            path.arrival(Instant::now(), shared.binding, bytes)
         })
     }
 

@@ -8,7 +8,12 @@ use tokio::{
     time::{Instant, sleep, sleep_until, timeout},
 };
 
-use super::{connection::SimConnection, faults::with, net::SimNet, path::Path};
+use super::{
+    connection::SimConnection,
+    faults::with,
+    net::SimNet,
+    path::{LaneId, Path},
+};
 use crate::{
     id::PeerId,
     transport::{connection::LaneKind, error::DialError},
@@ -19,6 +24,8 @@ use crate::{
 const RESEND: Duration = Duration::from_millis(100);
 /// The bytes of a handshake from one side.
 const HANDSHAKE_BYTES: usize = 1200;
+/// The share of the bandwidth for connections that are not open yet.
+const HANDSHAKE_LANE: LaneId = [0; 32];
 
 #[derive(Debug)]
 pub(in crate::transport) struct SimEndpoint {
@@ -81,7 +88,7 @@ async fn travel(path: &Arc<Mutex<Path>>) {
     loop {
         let now = Instant::now();
         let arrival = with(path, |path| {
-            path.dead_since().is_none().then(|| path.arrival(now, HANDSHAKE_BYTES))
+            path.dead_since().is_none().then(|| path.arrival(now, HANDSHAKE_LANE, HANDSHAKE_BYTES))
         });
         let Some(at) = arrival else {
             sleep(RESEND).await;

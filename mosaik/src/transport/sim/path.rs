@@ -1,6 +1,6 @@
 //! Models one direction between two nodes and computes arrival times.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::time::Instant;
 
@@ -16,6 +16,50 @@ const RESEND_MAX: Duration = Duration::from_secs(1);
 /// Maximum losses of one packet. The next attempt succeeds, which bounds the delay.
 const LOSSES_MAX: u32 = 16;
 
+/// Tells the connections on one path apart.
+pub(super) type LaneId = [u8; 32];
+
+/// The bytes that wait for a path's bandwidth. The lanes that have some get equal shares of it.
+#[derive(Debug)]
+struct SendQueues {
+    unsent: BTreeMap<LaneId, f64>,
+    updated_at: Instant,
+}
+
+impl SendQueues {
+    const fn new(now: Instant) -> Self {
+        Self { unsent: BTreeMap::new(), updated_at: now }
+    }
+
+    /// Returns the time at which the last of these bytes is sent. Later data of other lanes cannot delay
+    /// them any more, and delays this lane's next bytes instead.
+    fn push(&mut self, now: Instant, lane: LaneId, bytes: usize, bandwidth: u64) -> Instant {
+        let elapsed = now - std::mem::replace(&mut self.updated_at, now);
+        self.send(elapsed.as_secs_f64() * bandwidth as f64);
+
+        let own = self.unsent.entry(lane).or_default();
+        *own += bytes as f64;
+        let own = *own;
+
+        let ahead: f64 = self.unsent.values().map(|unsent| unsent.min(own)).sum();
+        now + Duration::from_secs_f64(ahead / bandwidth as f64)
+    }
+
+    fn send(&mut self, mut bytes: f64) {
+        while let Some(shortest) = self.unsent.values().copied().reduce(f64::min) {
+            let lanes = self.unsent.len() as f64;
+            let share = shortest.min(bytes / lanes);
+            self.unsent.values_mut().for_each(|unsent| *unsent -= share);
+            if share < shortest {
+                return;
+            }
+
+            self.unsent.retain(|_, unsent| *unsent > 0.0);
+            bytes -= share * lanes;
+        }
+    }
+}
+
 /// One direction between two nodes.
 #[derive(Debug)]
 pub(super) struct Path {
@@ -26,8 +70,7 @@ pub(super) struct Path {
     cut: bool,
     /// The time at which the path stopped delivering; `None` while it works.
     dead_since: Option<Instant>,
-    /// The time at which the last queued byte is sent.
-    busy_until: Option<Instant>,
+    queues: SendQueues,
     random: Random,
     pub(super) counters: Arc<TrafficCounters>,
 }
@@ -45,7 +88,7 @@ impl Path {
             quality: LinkQuality::default(),
             cut: false,
             dead_since: None,
-            busy_until: None,
+            queues: SendQueues::new(now),
             random,
             counters,
         };
@@ -57,18 +100,18 @@ impl Path {
         self.quality.latency.unwrap_or(self.drawn)
     }
 
-    /// The time at which all of `bytes` sent now arrive, if the path does not change.
-    pub(super) fn arrival(&mut self, now: Instant, bytes: usize) -> Instant {
+    /// The time at which all of `bytes` sent now on this lane arrive, if the path does not change.
+    pub(super) fn arrival(&mut self, now: Instant, lane: LaneId, bytes: usize) -> Instant {
         let sent = match self.quality.bandwidth {
-            Some(bandwidth) if bandwidth > 0 => {
-                let begun = self.busy_until.map_or(now, |busy| busy.max(now));
-                let sent = begun + Duration::from_secs_f64(bytes as f64 / bandwidth as f64);
-                self.busy_until = Some(sent);
-                sent
-            }
+            Some(bandwidth) if bandwidth > 0 => self.queues.push(now, lane, bytes, bandwidth),
             _ => now,
         };
         sent + self.latency() + self.jitter() + self.resending(bytes)
+    }
+
+    /// Drops what a closed lane has not sent.
+    pub(super) fn close_lane(&mut self, lane: LaneId) {
+        self.queues.unsent.remove(&lane);
     }
 
     fn jitter(&self) -> Duration {
@@ -115,7 +158,7 @@ impl Path {
     /// Sets the quality and returns the effect on the path.
     pub(super) fn set_quality(&mut self, quality: LinkQuality, now: Instant) -> PathChange {
         self.quality = quality;
-        self.busy_until = None;
+        self.queues = SendQueues::new(now);
         self.update_state(now)
     }
 
@@ -160,6 +203,7 @@ mod tests {
     use super::*;
 
     const MS: Duration = Duration::from_millis(1);
+    const LANE: LaneId = [1; 32];
 
     fn path(quality: LinkQuality, now: Instant) -> Path {
         Path::new(10 * MS, quality, Random::from_seed(1), Arc::default(), now)
@@ -168,26 +212,40 @@ mod tests {
     #[test]
     fn data_arrives_after_the_latency() {
         let now = Instant::now();
-        assert_eq!(path(LinkQuality::default(), now).arrival(now, 5_000_000), now + 10 * MS);
+        assert_eq!(path(LinkQuality::default(), now).arrival(now, LANE, 5_000_000), now + 10 * MS);
         let near = LinkQuality::default().with_latency(MS);
-        assert_eq!(path(near, now).arrival(now, 1), now + MS);
+        assert_eq!(path(near, now).arrival(now, LANE, 1), now + MS);
     }
 
     #[test]
     fn data_beyond_the_bandwidth_is_queued() {
         let now = Instant::now();
         let mut path = path(LinkQuality::default().with_bandwidth(1_000_000), now);
-        assert_eq!(path.arrival(now, 20_000), now + 30 * MS);
-        assert_eq!(path.arrival(now, 20_000), now + 50 * MS);
+        assert_eq!(path.arrival(now, LANE, 20_000), now + 30 * MS);
+        assert_eq!(path.arrival(now, LANE, 20_000), now + 50 * MS);
         let later = now + 100 * MS;
-        assert_eq!(path.arrival(later, 20_000), later + 30 * MS);
+        assert_eq!(path.arrival(later, LANE, 20_000), later + 30 * MS);
+    }
+
+    #[test]
+    fn lanes_share_the_bandwidth() {
+        let now = Instant::now();
+        let mut path = path(LinkQuality::default().with_bandwidth(1_000_000), now);
+        assert_eq!(path.arrival(now, LANE, 500_000), now + 510 * MS);
+        assert_eq!(path.arrival(now, [2; 32], 125_000), now + 260 * MS);
+
+        // All bytes together have taken their time.
+        assert_eq!(path.arrival(now + 500 * MS, LANE, 125_000), now + 760 * MS);
+
+        path.close_lane(LANE);
+        assert_eq!(path.arrival(now + 500 * MS, [2; 32], 125_000), now + 635 * MS);
     }
 
     #[test]
     fn jitter_lets_packets_overtake_each_other() {
         let now = Instant::now();
         let mut path = path(LinkQuality::default().with_jitter(20 * MS), now);
-        let arrivals: Vec<_> = (0..100).map(|_| path.arrival(now, 1)).collect();
+        let arrivals: Vec<_> = (0..100).map(|_| path.arrival(now, LANE, 1)).collect();
         assert!(arrivals.iter().all(|at| (now + 10 * MS..=now + 30 * MS).contains(at)));
         assert!(!arrivals.is_sorted());
     }
@@ -196,23 +254,23 @@ mod tests {
     fn a_lost_packet_comes_after_at_least_one_more_round_trip() {
         let now = Instant::now();
         let mut path = path(LinkQuality::default().with_loss(0.2), now);
-        let delays: Vec<_> = (0..1000).map(|_| path.arrival(now, 1) - now).collect();
+        let delays: Vec<_> = (0..1000).map(|_| path.arrival(now, LANE, 1) - now).collect();
         let late: Vec<_> = delays.iter().filter(|delay| **delay > 10 * MS).collect();
         assert!((150..250).contains(&late.len()), "{}", late.len());
         assert!(late.iter().all(|delay| **delay >= 55 * MS));
         // Of many packets some are lost; the whole is there when the last one is.
-        assert!(path.arrival(now, 1_000_000) > now + 55 * MS);
+        assert!(path.arrival(now, LANE, 1_000_000) > now + 55 * MS);
     }
 
     #[test]
     fn dead_path_delays_data_in_flight() {
         let now = Instant::now();
         let mut path = path(LinkQuality::default(), now);
-        let before = path.arrival(now, 1);
+        let before = path.arrival(now, LANE, 1);
         let cut = now + 11 * MS;
         assert_eq!(path.set_cut(true, cut), PathChange::Died(cut));
         assert_eq!(path.set_cut(true, cut + MS), PathChange::None);
-        let during = path.arrival(now + 5 * MS, 1);
+        let during = path.arrival(now + 5 * MS, LANE, 1);
         assert!(path.has_arrived(before, cut));
         assert!(!path.has_arrived(during, now + 1000 * MS));
         let healed = now + 2000 * MS;
