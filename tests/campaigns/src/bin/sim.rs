@@ -15,6 +15,8 @@
 //! `sim settings`: rollouts of new keys, tickets, quorums and failure domains, and a move, by seed in turn.
 //! `sim pipelines`: two stages and a group, among splits, kills and panics (`resends-after-offline`,
 //! `skips-key-order`).
+//! `sim deployment`: all features at once, among operators' procedures and faults. With `--runs 1`, a failing
+//! seed is shrunk to the events that it needs, and `--only 0,3` runs only the events of these numbers.
 //! `sim converge [NODES ..]`: what it costs so many nodes to know each other.
 //! `sim crowds`: what 1,000 clients and 1,000 readers cost the writers of a map.
 
@@ -33,6 +35,7 @@ use mosaik_campaigns::{
         Fault, Outcome, Plan,
         clocks::{self, ClockOutcome, ClockPlan},
         command,
+        deployment::{self, DeploymentPlan},
         groups::{self, CampaignKind},
         pipelines,
         rollouts::{RolloutCampaign, RolloutOutcome},
@@ -68,13 +71,16 @@ fn main() -> Result<ExitCode> {
     let of_groups = arguments.next_if(|_| kind.is_some()).is_some();
     let of_rollouts = arguments.next_if(|it| !of_groups && it == "rollouts").is_some();
     let plain = arguments.next_if(|it| {
-        !of_groups && !of_rollouts && ["clocks", "settings", "pipelines"].contains(&it.as_str())
+        !of_groups
+            && !of_rollouts
+            && ["clocks", "settings", "pipelines", "deployment"].contains(&it.as_str())
     });
     let of_pipelines = plain.as_deref() == Some("pipelines");
     let kind = kind.unwrap_or_default();
     let (mut runs, mut seed, mut verbose, mut twice) = (100, 1, false, false);
     let mut deliberate = None;
     let mut has_kills = false;
+    let mut only = None;
     while let Some(argument) = arguments.next() {
         let mut value =
             || arguments.next().with_context(|| format!("{argument} needs something after it"));
@@ -88,6 +94,11 @@ fn main() -> Result<ExitCode> {
             "--fault" if of_groups || of_rollouts || of_pipelines => {
                 deliberate = Some(value()?.parse()?)
             }
+            "--only" if plain.as_deref() == Some("deployment") => {
+                let numbers = value()?;
+                let numbers = numbers.split_terminator(',').map(|text| number(text.into()));
+                only = Some(numbers.collect::<Result<Vec<_>>>()?);
+            }
             "--verbose" => verbose = true,
             "--twice" if !of_rollouts && plain.is_none() => twice = true,
             _ => bail!("unknown argument `{argument}`; see --help"),
@@ -95,6 +106,8 @@ fn main() -> Result<ExitCode> {
     }
     match plain.as_deref() {
         Some("clocks") => return Ok(campaign_of_clocks(runs, seed, verbose)),
+        Some("deployment") if runs == 1 || only.is_some() => return Ok(one_deployment(seed, only)),
+        Some("deployment") => return Ok(campaign_of_deployments(runs, seed)),
         Some("pipelines") => return Ok(campaign_of_pipelines(runs, seed, deliberate)),
         Some(_) => return Ok(campaign_of_settings(runs, seed)),
         None => {}
@@ -372,4 +385,46 @@ fn campaign_of_pipelines(runs: u64, first: u64, deliberate: Option<DeliberateFau
     );
     // A deliberate fault is to be found.
     if (failed == 0) == deliberate.is_none() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn campaign_of_deployments(runs: u64, first: u64) -> ExitCode {
+    let begun = Instant::now();
+    let mut payments = 0;
+    let mut failed = 0;
+    deployment::run_seeds(first, runs, |seed, outcome| {
+        outcome.findings.iter().for_each(|finding| println!("seed {seed}: {finding}"));
+        failed += usize::from(!outcome.findings.is_empty());
+        payments += outcome.payments;
+    });
+
+    println!(
+        "{runs} seeds from {first}: {failed} failed; {payments} payments; {:?}",
+        begun.elapsed()
+    );
+    if failed == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// Runs the events of a seed that have these numbers, or else all, and then shrinks a failing plan.
+fn one_deployment(seed: u64, only: Option<Vec<u64>>) -> ExitCode {
+    trace();
+    let numbered = Vec::from_iter((0..).zip(DeploymentPlan::new(seed).events));
+    let list = |plan: &DeploymentPlan| {
+        for (number, event) in numbered.iter().filter(|(_, event)| plan.events.contains(event)) {
+            println!("{number:4}  {event:?}");
+        }
+    };
+
+    let is_chosen = |number: &u64| only.as_ref().is_none_or(|only| only.contains(number));
+    let events = numbered.iter().filter(|(number, _)| is_chosen(number)).map(|(_, event)| *event);
+    let plan = DeploymentPlan { seed, events: events.collect() };
+    list(&plan);
+
+    let outcome = deployment::run_plan(&plan);
+    println!("seed {seed}: {outcome:#?}");
+    let Some(promise) = outcome.broken_promises().next() else { return ExitCode::SUCCESS };
+    if only.is_none() {
+        println!("these events suffice to break `{promise}`:");
+        list(&deployment::shrink(plan, promise));
+    }
+    ExitCode::FAILURE
 }
