@@ -277,3 +277,34 @@ async fn staleness_of_either_kind_of_reader_grows_while_it_is_cut_off(nodes: [Ne
     let is_current = || readers.iter().all(|reader| reader.staleness() < secs(3));
     mosaik_tests::eventually(secs(60), "their return", is_current).await;
 }
+
+#[mosaik::network_test(sim, seed = 1)]
+#[ignore = "long"]
+async fn staleness_of_either_kind_of_reader_includes_its_lag(nodes: [Network; 17]) {
+    let open = |node: &Network| Map::<u8, (u64, Bytes)>::reader(node, "quotes");
+    let writer = Map::<u8, (u64, Bytes)>::new(&nodes[0], "quotes");
+    let observers = observers(&nodes, 1, open).await;
+    let tailing = open(&nodes[MEMBERS]);
+
+    let readers = [&observers[0], &tailing];
+    within(join_all(readers.map(|reader| reader.when().online()))).await;
+    assert!(!is_member(&nodes[MEMBERS], writer.group_id()));
+    for (from, to) in (0..MEMBERS).flat_map(|from| [(from, 1), (from, MEMBERS)]) {
+        nodes.set_link(from, to, LinkQuality::default().with_bandwidth(25_000));
+    }
+
+    for second in 1..=20 {
+        writer.insert(0, (second, vec![1; 50_000].into())).await.unwrap();
+        pass(1).await;
+        for reader in readers {
+            // The first write that it lacks is this old.
+            let age = secs(second - reader.get(&0).map_or(0, |(written, _)| written));
+            assert!(
+                reader.staleness() + secs(1) / 10 >= age,
+                "{:?} of {age:?}",
+                reader.staleness()
+            );
+            assert!(second < 20 || age > secs(5), "the reader has not lagged");
+        }
+    }
+}

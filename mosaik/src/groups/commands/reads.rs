@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 use crate::groups::{
-    member::state::MemberState,
+    member::{state::MemberState, upkeep::awaits_restore},
     types::{
         ids::{IncarnationId, MemberId},
         index::Index,
@@ -41,11 +41,6 @@ impl ReadBarrier {
     pub(crate) fn covers(&self, core: &MemberState, index: Index) -> bool {
         index >= self.applied && core.node().is_some_and(|node| node.me() == self.member)
     }
-}
-
-/// Returns true while the member's state is the empty one that a backup is to replace.
-pub(crate) fn awaits_restore(core: &MemberState) -> bool {
-    core.upkeep().awaits_restore() && core.origin().is_new()
 }
 
 /// Like [`catch_up_with_log`], and also waits for an awaited restore. Every read of the state uses it.

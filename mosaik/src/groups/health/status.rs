@@ -93,6 +93,8 @@ pub(crate) enum Unready {
     Refused(String),
     /// The other members have left for a later key, which also makes any node unready.
     OutdatedKey(String),
+    /// It is too far behind a leader that serves.
+    Lagging(String),
 }
 
 /// The health of one member.
@@ -161,7 +163,7 @@ impl MemberHealth {
             return;
         }
 
-        let is_own_fault = matches!(unready, Some(Unready::Refused(_) | Unready::OutdatedKey(_)));
+        let is_own_fault = !matches!(unready, None | Some(Unready::Waiting(_)));
         self.unready.store(unready.map(Arc::new));
 
         let reason = if self.counts { self.unready() } else { None };
@@ -171,8 +173,10 @@ impl MemberHealth {
     /// Returns the reason why the running member cannot serve, as a sentence with the group's name.
     pub(crate) fn unready(&self) -> Option<String> {
         let unready = self.unready.load_full()?;
-        let (Unready::Waiting(reason) | Unready::Refused(reason) | Unready::OutdatedKey(reason)) =
-            &*unready;
+        let (Unready::Waiting(reason)
+        | Unready::Refused(reason)
+        | Unready::OutdatedKey(reason)
+        | Unready::Lagging(reason)) = &*unready;
         Some(reason.clone())
     }
 

@@ -4,18 +4,19 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::state::MemberState;
+use super::{state::MemberState, upkeep::awaits_restore};
 use crate::util::sync::Mutex;
 
 /// Keeps that time while the member is offline, and for a tailing reader, which has no Raft node.
 #[derive(Default)]
 struct LastCurrent(Mutex<Option<Instant>>);
 
-/// Records the last contact of an online member with its group. Call it before either changes.
+/// Records the time at which an online member was last current. Call it before it goes offline or loses its node.
 pub(super) fn record_contact(core: &MemberState) {
-    let is_online = core.leader_status().borrow().online;
-    if is_online && let Some(contact) = core.node().and_then(|node| node.last_contact()) {
-        record_current(core, contact);
+    // The empty state that a backup is to replace is not the group's.
+    let has_state = core.leader_status().borrow().online && !awaits_restore(core);
+    if has_state && let Some(at) = core.node().and_then(|node| node.current_at()) {
+        record_current(core, at);
     }
 }
 

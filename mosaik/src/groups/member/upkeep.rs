@@ -55,6 +55,11 @@ impl MemberUpkeep {
     }
 }
 
+/// Returns true while the member's state is the empty one that a backup is to replace.
+pub(crate) fn awaits_restore(core: &MemberState) -> bool {
+    core.upkeep().awaits_restore() && core.origin().is_new()
+}
+
 impl ScrubProgress {
     /// Returns the progress of this node under its present member id.
     pub(crate) fn of(core: &MemberState) -> Self {

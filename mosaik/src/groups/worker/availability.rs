@@ -20,6 +20,8 @@ use crate::{
         member::{
             caller::LeaderStatus,
             results::{CLOSED, ResultsState},
+            staleness::staleness,
+            upkeep::awaits_restore,
         },
     },
     id::PeerId,
@@ -87,7 +89,16 @@ impl Availability<'_> {
         let is_new = health.age() < STARTUP_LIMIT;
         let conflict = self.peers.key_conflict(Instant::now());
 
+        // A strong read waits for the commands that this member lacks.
+        let lags = self.cx.is_online()
+            && !self.cx.core.is_observer()
+            && !awaits_restore(&self.cx.core)
+            && staleness(&self.cx.core) > self.cx.config().consensus().query_timeout;
+
         let mut unready = match self.active {
+            _ if lags => Some(Unready::Lagging(format!(
+                "{name} lags behind its leader by more than `query_timeout`; give this node a faster link, disk or processor"
+            ))),
             Some(active) if is_online && is_awaited => self
                 .waiting_reason(active, is_new)
                 .map(|reason| Unready::Waiting(format!("{name} {reason}"))),
@@ -109,7 +120,7 @@ impl Availability<'_> {
 
         health.set(unready);
 
-        is_awaited && is_new && self.cx.core.unready().is_some()
+        lags || is_awaited && is_new && self.cx.core.unready().is_some()
     }
 
     fn outdated_key_reason(&self) -> String {

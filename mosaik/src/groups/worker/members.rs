@@ -21,13 +21,13 @@ use super::{
 use crate::{
     discovery::{FAILURE_DOMAIN, credential::Verdict},
     groups::{
-        commands::reads::awaits_restore,
         consensus::{
             autopilot::{Action, AutopilotView, Member, VotingPreference},
             formation::Input,
             raft::{MemberProgress, MembershipConfig, RaftNode, Role},
         },
         health::event::{GroupEvent, MembershipReason},
+        member::upkeep::awaits_restore,
         types::{error::Error, ids::MemberId},
     },
     id::{PeerId, UniqueId},

@@ -20,13 +20,14 @@ use self::{
 use super::{
     features::{self, SilentMembers},
     proposer::log_backup_part,
-    reads::{awaits_restore, catch_up_with_log},
+    reads::catch_up_with_log,
     time_reset::continue_from,
 };
 use crate::groups::{
     Consistency, GroupCaller, GroupConfig, Index, MemberState, OperateError,
     compat::Feature,
     consensus::raft::{RaftNode, transmission_limit},
+    member::upkeep::awaits_restore,
     replica::{
         format::{Format, LogFormats},
         state::{self, LogTime, Replica, ServiceState, StartState, retained::apply_log},

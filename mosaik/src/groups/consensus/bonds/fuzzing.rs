@@ -71,8 +71,9 @@ pub(crate) fn decoders() -> Vec<Decoder> {
 
     let heartbeats = vec![(u64::MAX, Heartbeat { term: 7, has_quorum: true }); 3];
     let requests =
-        Decoder::new("groups/heartbeats", |bytes| read::<HeartbeatRequest>(bytes).is_ok())
-            .sample(encoded(&HeartbeatRequest { list: 7, heartbeats }));
+        Decoder::new("groups/heartbeats", |bytes| read::<HeartbeatRequest>(bytes).is_ok()).sample(
+            encoded(&HeartbeatRequest { list: 7, heartbeats, commits: vec![(u64::MAX, 7)] }),
+        );
     let responses =
         Decoder::new("groups/heartbeat-answers", |bytes| read::<HeartbeatResponse>(bytes).is_ok())
             .sample(encoded(&HeartbeatResponse {

@@ -2,13 +2,16 @@
 //!
 //! One task for each heartbeat interval in use lists the groups that this node leads, and sends each
 //! peer one request. While nothing changes and every lease is fresh, the request carries only the
-//! number of the list, and each side advances one [`LeaseStamp`]: neither bytes nor time then depend
-//! on the number of groups. Otherwise both sides look at each group in each interval.
+//! number of the list and the new commit indexes, and each side advances one [`LeaseStamp`]. An idle group
+//! then costs no bytes, and no more time than the load of its commit index. Otherwise both sides look at each group in each interval.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     pin::pin,
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -39,6 +42,9 @@ pub(super) struct HeartbeatRequest {
     pub(super) list: u64,
     /// The heartbeats by the receiver's numbers for the bonds; empty to repeat the list.
     pub(super) heartbeats: Vec<(u64, Heartbeat)>,
+    /// The commit indexes that the receiver has not acknowledged, by those numbers. An older node sends none.
+    #[serde(deserialize_with = "crate::schema::or_default")]
+    pub(super) commits: Vec<(u64, u64)>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -64,6 +70,8 @@ struct HeartbeatRound {
     stamp: LeaseStamp,
     /// The refusals that the groups have been told of; `None` before the first response.
     refused: Mutex<Option<BTreeSet<u64>>>,
+    /// For each heartbeat, the commit index that the follower has acknowledged.
+    known_commits: Vec<AtomicU64>,
 }
 
 /// The conditions under which the groups need not be looked at again.
@@ -155,9 +163,11 @@ fn collect(
                 list: shared.next_number(),
                 stamp: LeaseStamp::new(now),
                 refused: Mutex::default(),
+                known_commits: Vec::new(),
             });
             round.heartbeats.push((state.their_number, heartbeat));
             round.members.push((served.clone(), member));
+            round.known_commits.push(AtomicU64::new(0));
         });
 
         quiet = quiet
@@ -219,7 +229,31 @@ impl HeartbeatRound {
 
     async fn exchange(&self, with_list: bool) -> Option<HeartbeatResponse> {
         let heartbeats = if with_list { self.heartbeats.clone() } else { Vec::new() };
-        let request = encode(&HeartbeatRequest { list: self.list, heartbeats });
+        let news = self.new_commits();
+        let commits = news.iter().map(|&(at, index)| (self.heartbeats[at].0, index)).collect();
+        let response =
+            self.request(&HeartbeatRequest { list: self.list, heartbeats, commits }).await?;
+
+        let is_accepted = |at: usize| {
+            response.count == self.heartbeats.len()
+                && !response.refused.contains(&self.heartbeats[at].0)
+        };
+        for (at, index) in news.into_iter().filter(|(at, _)| is_accepted(*at)) {
+            self.known_commits[at].fetch_max(index, Relaxed);
+        }
+        Some(response)
+    }
+
+    /// Returns the commit indexes that the followers may not know, by their positions in the list.
+    fn new_commits(&self) -> Vec<(usize, u64)> {
+        let all = self.members.iter().enumerate();
+        all.filter_map(|(at, (leader, _))| Some((at, leader.commit_index()?)))
+            .filter(|(at, index)| *index > self.known_commits[*at].load(Relaxed))
+            .collect()
+    }
+
+    async fn request(&self, request: &HeartbeatRequest) -> Option<HeartbeatResponse> {
+        let request = encode(request);
         let response = self.link.short_request(StreamKind::Heartbeat, None, request).await;
         let response = response
             .map_err(|error| error.to_string())
@@ -259,6 +293,8 @@ fn accept(
     peer: PeerId,
     request: HeartbeatRequest,
 ) -> HeartbeatResponse {
+    record_commits(shared, peer, &request.commits);
+
     let mut refused = BTreeSet::new();
     let bonds = (peer, 0)..=(peer, u64::MAX);
     let mut quiet = QuietState::new(shared);
@@ -317,4 +353,17 @@ fn accept(
         shared.count_change();
     }
     HeartbeatResponse { count, refused, clock_ms: Some(shared.clock_ms()) }
+}
+
+fn record_commits(shared: &BondRegistryState, peer: PeerId, commits: &[(u64, u64)]) {
+    for &(bond, index) in commits {
+        // A group that is dropped below takes this lock.
+        let group =
+            shared.numbers.lock().get(&(peer, bond)).and_then(|known| known.group.upgrade());
+        if let Some((node, from)) =
+            group.and_then(|group| Some((group.served()?, group.member_of(&peer)?)))
+        {
+            node.on_leader_commit(from, index);
+        }
+    }
 }

@@ -22,6 +22,7 @@ use tokio::{
 };
 
 use super::{
+    freshness::Freshness,
     node::RaftNode,
     stamp::LeaseStamp,
     type_config::{Types, Vote},
@@ -63,6 +64,20 @@ struct ContactState {
     /// The term that `followers` belongs to.
     term: u64,
     followers: BTreeMap<MemberId, FollowerContact>,
+    freshness: Freshness,
+}
+
+impl ContactState {
+    /// Returns the freshness, with the heartbeats that this member has sent as a leader.
+    fn freshness(&mut self) -> &mut Freshness {
+        // A former leader was current for as long as its followers promised to stay.
+        let promises =
+            self.followers.values_mut().filter_map(|follower| follower.refreshed().promised);
+        if let Some(at) = promises.max() {
+            self.freshness.on_heartbeat(at);
+        }
+        &mut self.freshness
+    }
 }
 
 /// A leader's contact with one member. A response counts from the time its request was sent.
@@ -104,6 +119,7 @@ impl Contact {
             followed_term: 0,
             term: 0,
             followers: BTreeMap::new(),
+            freshness: Freshness::new(Instant::now()),
         };
         let state = Mutex::new(state);
         let is_stalled = AtomicBool::new(false);
@@ -121,8 +137,11 @@ impl Contact {
 
     fn lock(&self) -> MutexGuard<'_, ContactState> {
         let mut state = self.state.lock();
-        state.leader_contact =
-            state.stamp.iter().map(LeaseStamp::get).fold(state.leader_contact, Instant::max);
+        if let Some(at) = state.stamp.as_ref().map(LeaseStamp::get) {
+            state.leader_contact = state.leader_contact.max(at);
+            // Only a shared heartbeat reports commits. An append or a read's heartbeat says nothing of them.
+            state.freshness.on_heartbeat(at);
+        }
         state
     }
 
@@ -302,14 +321,15 @@ impl RaftNode {
         }
     }
 
-    /// Returns the time of this member's last contact with its leader, or of a leader's with its quorum.
-    pub(crate) fn last_contact(&self) -> Option<Instant> {
+    /// Returns the latest time at which this member is known to have had all committed entries.
+    pub(crate) fn current_at(&self) -> Option<Instant> {
         let now = Instant::now();
         match self.current_view().role {
             Role::Leader if self.is_in_touch() => Some(now),
             Role::Leader => now.checked_sub(self.contact().lease),
             Role::Follower | Role::Learner | Role::Candidate => {
-                Some(self.contact().lock().leader_contact)
+                let applied = self.applied().entry;
+                Some(self.contact().lock().freshness().current_at(applied))
             }
             Role::Stopped => None,
         }
@@ -367,6 +387,20 @@ impl RaftNode {
             state.leader_contact = state.leader_contact.max(now);
         }
         is_promised
+    }
+
+    /// Returns the index of the last entry that this member knows to be committed.
+    pub(crate) fn commit_index(&self) -> Option<u64> {
+        self.log().commit_index()
+    }
+
+    /// Records the commit index in a heartbeat, before that is accepted.
+    pub(crate) fn on_leader_commit(&self, from: MemberId, index: u64) {
+        // Any other member may be in another incarnation. Its heartbeat is refused, so it repeats the index.
+        if self.log().vote().is_some_and(|vote| vote.leader_id.voted_for == from) {
+            let applied = self.applied().entry;
+            self.contact().lock().freshness().on_commit(index, applied);
+        }
     }
 
     /// As [`Self::accept_heartbeat`]. From then on `stamp` renews the promise, until a refusal.

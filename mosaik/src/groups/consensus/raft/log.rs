@@ -166,7 +166,11 @@ impl RaftLog {
 
     /// Returns the last entry that is known to be committed.
     pub(super) fn committed_id(&self) -> Option<EntryId> {
-        self.id_at(self.committed.load(Ordering::SeqCst).checked_sub(1)?)
+        self.id_at(self.commit_index()?)
+    }
+
+    pub(super) fn commit_index(&self) -> Option<u64> {
+        self.committed.load(Ordering::SeqCst).checked_sub(1)
     }
 
     /// Returns the position of the end of the log.

@@ -20,6 +20,7 @@ mod errors;
 mod export;
 mod follower;
 mod fresh;
+mod freshness;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod limits;

@@ -130,8 +130,9 @@ impl<M: StateMachine> Group<M> {
     }
 
     /// Returns the time since this node's state was last known to be current, or `Duration::MAX` if it
-    /// has never been. That is its last contact with a leader that has a quorum, while it was
-    /// [online](When::online). So it stays near the heartbeat interval, and grows on a node that is cut off.
+    /// has never been. That is the last heartbeat of a leader with a quorum whose commits this node has applied,
+    /// while it was [online](When::online). So it stays near the heartbeat interval, and grows on a node that
+    /// lags or is cut off.
     #[must_use]
     pub fn staleness(&self) -> Duration {
         staleness(self.core())

@@ -5,8 +5,8 @@ use futures::{Stream, stream};
 use super::{Group, sync::SyncFuture};
 use crate::{
     groups::{
-        commands::reads::awaits_restore, handles::error::QueryError,
-        member::committed::QueryResultAt, replica::machine::StateMachine,
+        handles::error::QueryError, member::committed::QueryResultAt,
+        member::upkeep::awaits_restore, replica::machine::StateMachine,
         services::clients::query::strong, types::config::Consistency,
     },
     util::watching::{Watching, changes},

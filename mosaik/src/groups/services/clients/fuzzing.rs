@@ -94,7 +94,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
             formats,
             generation: 1,
         }),
-        TailResponse::Entries { page, leader: peer, term: Term(7) },
+        TailResponse::Entries { page, leader: peer, term: Term(7), timing: None },
     ];
 
     vec![

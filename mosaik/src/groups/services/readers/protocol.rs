@@ -1,7 +1,10 @@
 //! The messages between a tailing reader and its source. Later versions append fields and variants.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
 
 use crate::{
     groups::{
@@ -64,9 +67,28 @@ pub(crate) enum TailResponse {
         page: LogPage,
         leader: PeerId,
         term: Term,
+        /// `None` from an older member.
+        #[serde(deserialize_with = "crate::schema::or_default")]
+        timing: Option<PageTiming>,
     },
     /// The reader has applied entries that the group has lost. Only for a request with a mark.
     Diverged,
+}
+
+/// Lets a reader date a page by its own clock, however long the page has taken to arrive.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct PageTiming {
+    /// The time for which the source has held the request.
+    pub(crate) held: Duration,
+    /// The source's own staleness after that.
+    pub(crate) staleness: Duration,
+}
+
+impl PageTiming {
+    /// Returns the latest time at which the source's state is known to have been current.
+    pub(super) fn current_at(self, requested_at: Instant) -> Option<Instant> {
+        (requested_at + self.held.min(requested_at.elapsed())).checked_sub(self.staleness)
+    }
 }
 
 /// Describes a snapshot, and the log after it.

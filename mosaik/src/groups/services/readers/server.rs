@@ -5,17 +5,23 @@ use std::sync::{Arc, Once};
 use bytes::Bytes;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::protocol::{EntryPosition, TAIL, TailEnvelope, TailRequest, TailResponse, TailStart};
+use super::protocol::{
+    EntryPosition, PageTiming, TAIL, TailEnvelope, TailRequest, TailResponse, TailStart,
+};
 use crate::{
     groups::{
         MemberState, RequestRefusal,
-        commands::{reads::awaits_restore, request_error::GroupRequestError},
+        commands::request_error::GroupRequestError,
         compat::FeatureLevel,
         consensus::{
             bonds::Agreement,
             raft::{ExportedSnapshot, LogMark, RaftNode},
         },
-        member::served_readers::{KEEP_FOR, MAX_READERS, WAIT},
+        member::{
+            served_readers::{KEEP_FOR, MAX_READERS, WAIT},
+            staleness::staleness,
+            upkeep::awaits_restore,
+        },
         services::clients::{ClientAccess, wait_until_current},
         worker::agreement,
     },
@@ -239,6 +245,7 @@ async fn entries(
     mark: Option<LogMark>,
     is_current: bool,
 ) -> Option<TailResponse> {
+    let received_at = Instant::now();
     let mut seen = core.leader_status().subscribe();
     if !is_current {
         // Otherwise all readers would search the members during each election.
@@ -266,8 +273,9 @@ async fn entries(
     }
 
     let seen = *seen.borrow();
+    let timing = Some(PageTiming { held: received_at.elapsed(), staleness: staleness(core) });
     Some(match node.applied_page(from.index, PAGE_BYTES) {
-        Some(page) => TailResponse::Entries { page, leader: seen.leader?, term: seen.term },
+        Some(page) => TailResponse::Entries { page, leader: seen.leader?, term: seen.term, timing },
         None => TailResponse::Missing,
     })
 }

@@ -41,6 +41,8 @@ pub(super) struct TailSource {
     next_at: Instant,
     /// The time that a response may take beyond [`WAIT`]. It doubles whenever it does not suffice.
     patience: Backoff,
+    /// The time at which the source of the last page was current.
+    pub(super) current_at: Option<Instant>,
 }
 
 impl TailSource {
@@ -58,6 +60,7 @@ impl TailSource {
             backoff: Backoff::new(RETRY_PAUSES.0, RETRY_PAUSES.1),
             next_at: Instant::now(),
             patience: Backoff::new(core.config().consensus().lease(), Duration::MAX),
+            current_at: None,
         }
     }
 
@@ -89,7 +92,9 @@ impl TailSource {
             self.patience.pause();
         }
 
-        if let Ok(TailResponse::Entries { page, leader, .. }) = &response {
+        if let Ok(TailResponse::Entries { page, leader, timing, .. }) = &response {
+            self.current_at =
+                timing.map_or(Some(Instant::now()), |timing| timing.current_at(started));
             self.move_at = (*leader == member).then(|| self.move_at.unwrap_or(started));
             self.backoff.reset();
             if page.is_last {

@@ -32,12 +32,13 @@ impl TailStatus {
         self.stale_since.is_none()
     }
 
-    pub(super) fn set_current(&mut self, status: LeaderStatus) {
+    /// The reader has all that its source had, which was current at `current_at`.
+    pub(super) fn set_current(&mut self, current_at: Option<Instant>, status: LeaderStatus) {
         self.stale_since = None;
         self.is_failing = false;
         self.outages.recovered();
-        if status.online {
-            record_current(self.writer.member(), Instant::now());
+        if let Some(at) = current_at.filter(|_| status.online) {
+            record_current(self.writer.member(), at);
         }
         self.writer.set_leader_status(status);
         self.writer.member().health().set(None);

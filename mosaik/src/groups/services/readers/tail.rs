@@ -235,9 +235,10 @@ impl LogTail {
                 bytes.extend_from_slice(&part);
                 self.load(start, base, bytes).await?
             }
-            (TailPhase::Following(from, applier), TailResponse::Entries { page, leader, term }) => {
-                self.follow(from, applier, page, (leader, term)).await?
-            }
+            (
+                TailPhase::Following(from, applier),
+                TailResponse::Entries { page, leader, term, .. },
+            ) => self.follow(from, applier, page, (leader, term)).await?,
             _ => return Err(malformed().into()),
         };
         Ok(())
@@ -332,14 +333,17 @@ impl LogTail {
         if is_last && flags.takes_commands() {
             self.refusals = 0;
             self.starts = 0;
-            self.status.set_current(LeaderStatus {
-                leader: Some(leader),
-                term,
-                founded_ms: from.incarnation.founded_ms(),
-                online: !flags.outdated,
-                is_serving: true,
-                is_upgraded: !flags.outdated && self.core.formats().is_upgraded(),
-            });
+            self.status.set_current(
+                self.source.current_at,
+                LeaderStatus {
+                    leader: Some(leader),
+                    term,
+                    founded_ms: from.incarnation.founded_ms(),
+                    online: !flags.outdated,
+                    is_serving: true,
+                    is_upgraded: !flags.outdated && self.core.formats().is_upgraded(),
+                },
+            );
         } else if is_last {
             self.source.pause();
         }

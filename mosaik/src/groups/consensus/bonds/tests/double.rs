@@ -50,6 +50,19 @@ impl ServedNode {
         }
     }
 
+    pub(crate) fn commit_index(&self) -> Option<u64> {
+        match self {
+            Self::Raft(node) => node.commit_index(),
+            Self::Toy(_) => None,
+        }
+    }
+
+    pub(crate) fn on_leader_commit(&self, from: MemberId, index: u64) {
+        if let Self::Raft(node) = self {
+            node.on_leader_commit(from, index);
+        }
+    }
+
     pub(crate) fn accept_shared(
         &self,
         from: MemberId,
