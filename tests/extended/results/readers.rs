@@ -143,6 +143,26 @@ async fn staleness_grows_while_a_reader_is_cut_off(mut nodes: [Network; 4]) {
     eventually(secs(60), "the reader's return", || reader.staleness() < secs(1)).await;
 }
 
+#[mosaik::network_test(sim, seed = 1, timeout = "1h")]
+async fn reader_that_was_cut_off_follows_a_group_that_was_founded_anew(mut nodes: [Network; 4]) {
+    let members = start_members(&mut nodes).await;
+    members[0].add(5).await.unwrap();
+    let reader = online_reader(&nodes[3]).await;
+
+    nodes.partition(&[&[0, 1, 2], &[3]]);
+    (0..3).for_each(|node| nodes.crash(node));
+    for node in 0..3 {
+        nodes.restart(node).await;
+    }
+    let members = Vec::from_iter(nodes[..3].iter().map(|node| v1::Till::join(node, key())));
+    within(secs(60), "the new group", members[0].when().online()).await;
+    members[0].add(1).await.unwrap();
+
+    nodes.heal();
+    let total = members[0].read(|till| till.total);
+    eventually(secs(60), "the new state", || reader.read(|till| till.total) == Ok(total)).await;
+}
+
 #[mosaik::network_test(sim, seed = 1)]
 async fn staleness_grows_beside_a_leader_without_a_quorum(mut nodes: [Network; 4]) {
     let members = start_members(&mut nodes).await;

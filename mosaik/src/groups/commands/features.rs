@@ -40,7 +40,11 @@ pub(super) async fn enable(
         return Err(voter);
     }
 
-    let bonds = Vec::from_iter(core.bonds().borrow().iter().map(|member| member.bond.clone()));
+    // A peer in another incarnation, such as a reader from before a restore, would not respond.
+    let members = node.current_view().members.clone();
+    let mut bonds = Vec::from_iter(core.bonds().borrow().iter().map(|member| member.bond.clone()));
+    bonds.retain(|bond| members.contains(&bond.member()));
+
     let responses = join_all(bonds.iter().map(|bond| reader_level(core, node, bond))).await;
     for (bond, readers) in bonds.iter().zip(responses) {
         let allows = match readers {

@@ -43,10 +43,14 @@ pub(crate) struct StatusWithFormats {
     /// `None` from a release that bonds only with an equal one.
     #[serde(deserialize_with = "schema::or_default")]
     pub(crate) quorum: Option<Quorum>,
+    /// See [`FormationStatus::is_restored`]; false from an older release.
+    #[serde(deserialize_with = "schema::or_default")]
+    pub(crate) is_restored: bool,
 }
 
 pub(crate) fn encode_status(core: &MemberState, formation: FormationStatus) -> Bytes {
     encode(&StatusWithFormats {
+        is_restored: formation.is_restored,
         formation,
         formats: Some(core.formats().claim()),
         results: Some(core.results().read(ResultsState::claim)),

@@ -12,7 +12,7 @@ use super::{
     notes, spec,
 };
 use crate::{
-    discovery::{Catalog, PeerDelta, SignedPeerEntry},
+    discovery::{Catalog, PeerDelta, SignedPeerEntry, credential::Verdict},
     groups::{
         GroupCaller, GroupEvent, LeaveReason, StorageError,
         commands::{
@@ -123,7 +123,10 @@ impl Worker {
     /// Returns a peer's status, unless it is malformed or names a format that only another handshake
     /// can bring.
     fn record_status(&mut self, peer: PeerId, status: &[u8]) -> Option<FormationStatus> {
-        let StatusWithFormats { mut formation, formats, results, quorum } = decode(status)?;
+        let StatusWithFormats { mut formation, formats, results, quorum, is_restored } =
+            decode(status)?;
+        formation.is_restored = is_restored;
+
         let mut ids = formats.iter().flat_map(|claim| claim.ids());
         if self.peers.claim(&peer) != formats
             && ids.any(|id| self.cx.core.formats().get(id).is_none())
@@ -238,7 +241,6 @@ impl Worker {
     /// Handles changes to the group's peers in the catalog.
     pub(super) async fn on_peer_deltas(&mut self, deltas: Vec<PeerDelta>) {
         let observer_tag = self.cx.config().observer_tag();
-        let observers_before = self.peers.tagged_observers.clone();
         for delta in deltas {
             if let PeerDelta::Added(entry) | PeerDelta::Updated(entry) = &delta {
                 match entry.tags().contains(&observer_tag) {
@@ -273,13 +275,28 @@ impl Worker {
             self.cx.publish_bonds();
         }
 
-        if self.peers.tagged_observers != observers_before {
-            self.drive(Input::TaggedObservers(self.peers.tagged_observers.clone())).await;
-        }
+        self.update_non_founders().await;
         self.drive(Input::Candidates(self.peers.candidates().clone())).await;
         self.probe_missing_peers();
         // A dead peer may have restarted.
         self.update_dead_peers().await;
+    }
+
+    /// Passes the candidates that cannot become voters to the formation.
+    pub(super) async fn update_non_founders(&mut self) {
+        let mut non_founders = self.peers.tagged_observers.clone();
+        // Tickets take time to check, and only a strict group that is not open yet counts its founders.
+        let is_open = self.raft.active().is_some_and(|active| active.flags().open);
+        if !is_open && !self.cx.core.is_observer() && spec::strict(self.cx.config()).is_some() {
+            let lacks_ticket = |peer: &&PeerId| {
+                let verdict =
+                    spec::verdict_with_leeway(self.cx.config().auth(), &self.cx.discovery, peer);
+                matches!(verdict, Some(Verdict::Invalid))
+            };
+            non_founders.extend(self.peers.candidates().iter().filter(lacks_ticket));
+        }
+
+        self.drive(Input::NonFounders(non_founders)).await;
     }
 
     pub(super) async fn on_task_report(&mut self, report: WorkerTaskReport) {

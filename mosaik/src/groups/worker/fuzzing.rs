@@ -77,6 +77,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         quorum: Default::default(),
         lineage: Default::default(),
         founding_quorum: FoundingQuorum::Members(11),
+        is_restored: false,
     };
     let statuses =
         Decoder::new("groups/status", |bytes| decode::<StatusWithFormats>(bytes).is_some())
@@ -85,6 +86,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
                 quorum: Some(crate::groups::Quorum::Strict(5)),
                 formation: status,
                 formats: None,
+                is_restored: true,
                 results: Some(ResultsClaim::default()),
             }));
 

@@ -341,6 +341,7 @@ impl Worker {
 
             self.probe_missing_peers();
             if self.formation.has_too_many_founders() {
+                self.update_non_founders().await;
                 self.update_dead_peers().await;
             }
             if self.startup.is_waiting() || self.missed_rotation.unreadable_reason().is_some() {

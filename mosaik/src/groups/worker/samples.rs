@@ -67,5 +67,6 @@ pub(super) fn status(number: u8, incarnation: Option<IncarnationId>) -> Formatio
         quorum: Default::default(),
         lineage: Default::default(),
         founding_quorum: Default::default(),
+        is_restored: false,
     }
 }

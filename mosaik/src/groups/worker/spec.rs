@@ -14,7 +14,7 @@ use crate::{
             formation,
             raft::{RaftLimits, Timing},
         },
-        member::caller::GroupCaller,
+        member::{caller::GroupCaller, state::MemberState},
         replica::config::GroupConfig,
         types::{
             config::{Quorum, Storage},
@@ -37,13 +37,14 @@ pub(super) fn is_on_disk(config: &GroupConfig) -> bool {
     config.storage() == Storage::Disk
 }
 
-pub(super) fn formation(core: &GroupCaller, clock: &Clock) -> formation::Config {
+pub(super) fn formation(core: &MemberState, clock: &Clock) -> formation::Config {
     let config = core.config();
     let consensus = config.consensus();
     let mut formation = formation::Config::new(strict(config), config.max_voters());
     formation.expected_founders = config.expected_founders();
-    formation.observer = core.reader.is_observer();
+    formation.observer = core.is_observer();
     formation.reluctant = is_reluctant(config);
+    formation.awaits_restore = core.upkeep().awaits_restore();
     formation.is_on_disk = is_on_disk(config);
     formation.replays = config.replays();
     formation.timing = timing(config);

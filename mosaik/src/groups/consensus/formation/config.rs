@@ -22,6 +22,8 @@ pub(crate) struct Config {
     /// True from the loss of this node's stored log until it is a member again. It founds nothing
     /// meanwhile: that log may have been the last copy.
     pub(crate) has_lost_log: bool,
+    /// True if this node was started for a restore, and has not seen it yet.
+    pub(crate) awaits_restore: bool,
     /// The Raft timing of an incarnation that this node founds.
     pub(crate) timing: Timing,
     /// The longest wait for other candidates to bond before this node may found without them.
@@ -57,6 +59,7 @@ impl Config {
             reluctant: false,
             is_on_disk: false,
             has_lost_log: false,
+            awaits_restore: false,
             timing: Timing::default(),
             bootstrap_delay: Duration::from_secs(1),
             date_us: 0,

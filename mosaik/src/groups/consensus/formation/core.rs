@@ -241,6 +241,7 @@ impl Formation {
             quorum: self.quorum_status(),
             lineage: view.lineage,
             founding_quorum: self.founding_quorum(),
+            is_restored: view.is_restored,
         }
     }
 
@@ -251,7 +252,7 @@ impl Formation {
         }
 
         match input {
-            Input::TaggedObservers(observers) => self.peers.tagged_observers = observers,
+            Input::NonFounders(peers) => self.peers.non_founders = peers,
             Input::Candidates(candidates) => self.peers.candidates = candidates,
             Input::Dead(dead) => self.peers.dead = dead,
             Input::Bonded { peer, status } | Input::Status { from: peer, status } => {
@@ -281,6 +282,7 @@ impl Formation {
             }
             Input::Raft(view) => {
                 if view.member == self.me && self.incarnation() == Some(view.incarnation) {
+                    self.config.awaits_restore &= !view.is_restored;
                     self.raft = Some(view);
                 }
             }

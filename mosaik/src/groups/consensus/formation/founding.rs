@@ -86,7 +86,7 @@ impl Formation {
     fn founding_time(&mut self, idle_since: Instant) -> Option<Instant> {
         let ready_since = self.ready_since?;
         let quorum = self.founding_quorum();
-        let is_blocked = self.peers.any_inside(quorum, self.config.strict.unwrap_or(1))
+        let is_blocked = self.peers.any_inside(quorum, &self.config)
             || self.peers.founders().count() < self.veto.founders
             || self.check_founder_limit()
             || self.veto.expects_members

@@ -19,8 +19,8 @@ use crate::{
 pub(crate) enum Input {
     /// The nodes that advertise the group in the catalog, possibly including this one.
     Candidates(BTreeSet<PeerId>),
-    /// The candidates whose records say that they are observers.
-    TaggedObservers(BTreeSet<PeerId>),
+    /// The candidates whose records say that they are observers, or lack the group's tickets.
+    NonFounders(BTreeSet<PeerId>),
     /// The candidates whose process has ended and has not restarted.
     Dead(BTreeSet<PeerId>),
     /// A bond is up, or one has replaced another; the handshake carries the status.

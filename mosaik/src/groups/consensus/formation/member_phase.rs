@@ -82,8 +82,9 @@ impl Formation {
         None
     }
 
-    /// Makes an observer leave so that it does not block nodes that wait to found: when all voters
-    /// are dead or forgotten or, in an elastic group, none was seen for `reform_after`.
+    /// Makes an observer leave an incarnation without voters, for nodes that wait to found or have done so:
+    /// when all voters are dead or forgotten, a backup was restored in their place or, in an elastic group,
+    /// none was seen for `reform_after`.
     fn leave_if_deserted(
         &mut self,
         state: &mut MemberPhase,
@@ -98,9 +99,20 @@ impl Formation {
             return None;
         }
 
-        let lost = voters.iter().all(|voter| self.peers.is_forgotten(voter));
+        let rivals = || {
+            let statuses = self.peers.bonded().map(|(_, status)| status);
+            statuses.filter(|status| {
+                status.leads_open() && status.incarnation != Some(state.incarnation)
+            })
+        };
         let is_bonded = || self.peers.bonded().any(|(_, status)| voters.contains(&status.member));
-        let is_waited_for = self.peers.founders().count() >= self.config.strict.unwrap_or(1);
+        // Any other rival may be an empty copy, beside voters that are only out of reach.
+        let is_replaced = rivals().any(|rival| rival.is_restored) && !is_bonded();
+        let lost = is_replaced || voters.iter().all(|voter| self.peers.is_forgotten(voter));
+
+        // A descendant takes the observer over with its state.
+        let is_waited_for = self.peers.founders().count() >= self.config.strict.unwrap_or(1)
+            || rivals().next().is_some() && self.successor(state.incarnation).is_none();
         let is_over = lost || self.config.strict.is_none() && !is_bonded();
         if !is_waited_for || voters.is_empty() || !is_over {
             state.deserted_since = None;

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{
+    config::Config,
     message::IncarnationEnd,
     status::{FormationStatus, FoundingQuorum, QuorumStatus, Stage},
 };
@@ -31,8 +32,8 @@ pub(super) struct Peers {
     observers: BTreeSet<PeerId>,
     /// The nodes that advertise the group.
     pub(super) candidates: BTreeSet<PeerId>,
-    /// The candidates whose records say that they are observers. The status of a bonded one counts instead.
-    pub(super) tagged_observers: BTreeSet<PeerId>,
+    /// The candidates that cannot found, by their records. The status of a bonded one counts instead.
+    pub(super) non_founders: BTreeSet<PeerId>,
     /// The candidates whose process has ended.
     pub(super) dead: BTreeSet<PeerId>,
 }
@@ -126,7 +127,7 @@ impl Peers {
     /// Returns all known peers that could take part in founding, excluding this node.
     pub(super) fn eligible<'a>(&'a self, me: &'a PeerId) -> impl Iterator<Item = &'a PeerId> {
         let bonded = self.bonded.keys();
-        let others = self.candidates.difference(&self.tagged_observers);
+        let others = self.candidates.difference(&self.non_founders);
         let others = others.filter(|peer| !self.bonded.contains_key(*peer));
         bonded.chain(others).filter(move |peer| *peer != me && !self.observers.contains(*peer))
     }
@@ -165,9 +166,13 @@ impl Peers {
     }
 
     /// Returns true if a peer is in an incarnation or retains a log: there is one to join, or to wait
-    /// for. A founding with another quorum counts only once it has the `voters` to open.
-    pub(super) fn any_inside(&self, quorum: FoundingQuorum, voters: usize) -> bool {
-        self.bonded.values().any(|status| {
+    /// for. A founding with another quorum counts only once it has the voters to open.
+    pub(super) fn any_inside(&self, quorum: FoundingQuorum, config: &Config) -> bool {
+        let voters = config.strict.unwrap_or(1);
+        // The operator who restores has given up the incarnation that an observer still shows.
+        let mut statuses =
+            self.bonded.values().filter(|status| !(status.observer && config.awaits_restore));
+        statuses.any(|status| {
             let counts = status.founding_quorum == quorum || status.may_open(voters);
             status.inside().is_some() && counts || status.quorum != QuorumStatus::Intact
         })

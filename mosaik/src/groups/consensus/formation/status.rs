@@ -74,6 +74,9 @@ pub(crate) struct FormationStatus {
     /// Only nodes with equal values found together. Older ones send none.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(crate) founding_quorum: FoundingQuorum,
+    /// The state began with a backup. The worker sends it, since its own fields follow this type's.
+    #[serde(skip)]
+    pub(crate) is_restored: bool,
 }
 
 /// The promises that a node requires of a founding that it takes part in.

@@ -65,6 +65,7 @@ fn idle(number: usize) -> FormationStatus {
         quorum: Default::default(),
         lineage: Default::default(),
         founding_quorum: FoundingQuorum::Voters,
+        is_restored: false,
     }
 }
 
