@@ -65,7 +65,10 @@ pub use self::{
         outbox::{Keep, Offset, Outbox, ParseOffsetError},
         replay::{ChangedCommand, DropReason, DroppedCalls},
     },
-    services::outbox::{Delivery, OutboxError, OutboxHandle, Subscription},
+    services::{
+        clients::GroupHistory,
+        outbox::{Delivery, OutboxError, OutboxHandle, Subscription},
+    },
     types::{
         config::{
             Config, ConfigBuilder, ConfigBuilderError, ConsensusConfig, ConsensusConfigBuilder,

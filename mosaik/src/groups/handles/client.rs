@@ -17,7 +17,7 @@ use crate::{
         CommandError, Committed, CommittedMany, GroupFailure, Index, OnceKey, QueryError,
         StateMachine,
         services::clients::{
-            ClientConnection, ClientHandle, ReadError, WeakReads,
+            ClientConnection, ClientHandle, GroupHistory, ReadError, WeakReads,
             protocol::{QUERIES, ReadTypes},
             read_query,
         },
@@ -92,6 +92,17 @@ impl<M: StateMachine> Client<M> {
     /// does not notice that the leader is lost.
     pub fn online(&self) -> Wait<(), GroupFailure> {
         self.connection().core.online()
+    }
+
+    /// Waits until the group serves, and returns its present history. Call it before you read what you rely on,
+    /// and read that again when the history has [ended](GroupHistory::ended).
+    ///
+    /// # Errors
+    /// If this node stops first.
+    pub fn history(
+        &self,
+    ) -> impl Future<Output = Result<GroupHistory, GroupFailure>> + Send + use<M> {
+        GroupHistory::of(self.handle.clone())
     }
 
     /// Like [`Group::execute`](crate::groups::Group::execute); it resolves once the leader has applied

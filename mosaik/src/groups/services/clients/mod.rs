@@ -24,6 +24,7 @@ mod format;
 pub(crate) mod fuzzing;
 mod gather;
 mod health;
+mod history;
 mod poll;
 pub(crate) mod protocol;
 pub(crate) mod query;
@@ -34,6 +35,7 @@ mod route;
 mod sender;
 mod server;
 
+pub use self::history::GroupHistory;
 pub(crate) use self::{
     connection::{ClientConnection, ClientError, ReadError, exchange, malformed},
     gather::{ReadOptions, WeakReads},

@@ -3,7 +3,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::BoxFuture;
-use mosaik::{GroupKey, groups::When};
+use mosaik::{
+    GroupKey,
+    groups::{Offset, When},
+};
 
 pub(super) const NAME: &str = "campaign.bank";
 pub(super) const TICK: Duration = Duration::from_secs(5);
@@ -21,6 +24,13 @@ pub(super) struct Books {
     /// The sum of the deposits that the feeder has imported.
     pub(super) deposits: u64,
     pub(super) ticks: u32,
+}
+
+#[mosaik::data]
+#[derive(Clone)]
+pub struct Batch {
+    pub(super) after: Offset,
+    pub(super) items: Vec<(Offset, u64)>,
 }
 
 /// A member or a reader of either version.
@@ -48,7 +58,7 @@ macro_rules! version {
             };
             use mosaik_extended_tests::ledger::staff;
 
-            use super::{BankCopy, Books, key};
+            use super::{BankCopy, Batch, Books, key};
 
             #[mosaik::group_state(
                 "campaign.bank",
@@ -79,13 +89,17 @@ macro_rules! version {
                 }
 
                 /// The guide's recipe for exactly once.
-                pub fn import(&mut self, batch: Vec<(Offset, u64)>) {
-                    for (offset, amount) in batch {
+                pub fn import(&mut self, batch: Batch) -> bool {
+                    if batch.after > self.imported {
+                        return false;
+                    }
+                    for (offset, amount) in batch.items {
                         if offset > self.imported {
                             self.imported = offset;
                             self.books.deposits += amount;
                         }
                     }
+                    true
                 }
 
                 pub fn imported(&self) -> Offset {

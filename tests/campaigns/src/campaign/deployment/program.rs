@@ -1,13 +1,13 @@
 //! The work of each role.
 
-use std::{sync::Arc, time::Duration};
+use std::{pin::pin, sync::Arc, time::Duration};
 
 use anyhow::Result;
 use futures::{FutureExt, StreamExt, TryStreamExt};
 use mosaik::{
     Bytes, Network,
     collections::{CollectionClient, CollectionConfig, LockGuard, Locks, Map, Topic},
-    groups::{ClientOf, Connect, Offset, Storage},
+    groups::{ClientOf, Connect, Storage},
     network::{Readiness, Roles},
     pipelines::{ItemError, Pipeline},
     streams::{Consumer, Producer},
@@ -20,7 +20,7 @@ use tokio::{
 
 use super::{
     Place,
-    bank::{self, BankCopy, first::Bank},
+    bank::{self, BankCopy, Batch, first::Bank},
     journal::{Journal, Service},
 };
 use crate::secs;
@@ -39,7 +39,7 @@ async fn check(id: u64) -> u64 {
 async fn orders(id: u64);
 
 #[mosaik::pipeline("campaign.imports", into = Bank::import)]
-async fn imports(batch: Vec<(Offset, u64)>);
+async fn imports(batch: Batch) -> bool;
 
 #[mosaik::stream("campaign.rates")]
 #[derive(Clone)]
@@ -175,16 +175,22 @@ fn open_collections(node: &Network) -> (Topic<u64>, Locks<u8>, Map<u8, u64>) {
 async fn feed(
     topic: &CollectionClient<Topic<u64>>,
     bank: &ClientOf<Bank>,
-    imports: &Pipeline<Vec<(Offset, u64)>, ()>,
+    imports: &Pipeline<Batch, bool>,
 ) -> Result<()> {
-    let mut batches = topic.after(bank.imported().await?).ready_chunks(256);
+    let history = bank.history().await?;
+    let mut after = bank.imported().await?;
+    let mut batches = pin!(topic.after(after).ready_chunks(256).take_until(history.ended()));
+
     while let Some(deliveries) = batches.next().await {
-        let mut batch = Vec::new();
+        let mut batch = Batch { after, items: Vec::new() };
         for delivery in deliveries {
             let delivery = delivery?;
-            batch.push((delivery.offset(), *delivery));
+            after = delivery.offset();
+            batch.items.push((after, *delivery));
         }
-        imports.submit(batch).await?.await?;
+        if !imports.submit(batch).await?.await? {
+            break;
+        }
     }
     Ok(())
 }

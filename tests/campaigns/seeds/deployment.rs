@@ -1,0 +1,47 @@
+//! A few seeds of `--bin sim -- deployment`, and the shortest plans of the faults that it has found.
+
+use mosaik_campaigns::campaign::deployment::{
+    DeploymentEvent, DeploymentPlan, MachineFault, Place, Procedure, run_plan, run_seeds,
+};
+
+const RESTORE: DeploymentEvent = DeploymentEvent::Procedure(Procedure::Restore);
+
+fn assert_passes(events: &[DeploymentEvent]) {
+    let outcome = run_plan(&DeploymentPlan { seed: 1, events: events.into() });
+    assert!(outcome.findings.is_empty() && outcome.payments > 0, "{events:?}: {outcome:#?}");
+}
+
+const fn for_a_minute(fault: MachineFault, place: Place) -> DeploymentEvent {
+    DeploymentEvent::Fault { at: 1, lasts: 60, place, fault }
+}
+
+#[test]
+fn deployment_keeps_its_promises() {
+    run_seeds(1, 8, |seed, outcome| {
+        assert!(outcome.findings.is_empty() && outcome.payments > 0, "seed {seed}: {outcome:#?}");
+    });
+}
+
+#[test]
+fn connected_reader_and_feeder_follow_a_restore() {
+    assert_passes(&[RESTORE]);
+}
+
+#[test]
+fn reader_that_was_away_follows_a_restore() {
+    for fault in [MachineFault::CutOff, MachineFault::Away] {
+        assert_passes(&[RESTORE, for_a_minute(fault, Place::Reader)]);
+    }
+}
+
+#[test]
+fn health_of_a_copy_on_a_slow_link_is_true() {
+    for place in [Place::Reader, Place::Member(0), Place::Member(1)] {
+        assert_passes(&[for_a_minute(MachineFault::SlowLink, place)]);
+    }
+}
+
+#[test]
+fn outsiders_do_not_block_the_founding() {
+    assert_passes(&[DeploymentEvent::Outsiders(3)]);
+}
