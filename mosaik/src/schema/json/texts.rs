@@ -1,7 +1,7 @@
 //! Compares the JSON of a value that was read with the JSON that it is written as again.
 
 use std::{
-    collections::HashSet,
+    collections::HashMap,
     hash::{BuildHasher, RandomState},
 };
 
@@ -23,14 +23,14 @@ impl JsonTexts {
         }
 
         let hasher = RandomState::new();
-        let leaves = |texts: &[String]| {
-            let mut leaves = HashSet::new();
+        let [read, written] = [&self.read, &self.written].map(|texts| {
+            let mut leaves = HashMap::new();
             for value in texts.iter().filter_map(|text| text.parse().ok()) {
                 add_leaves(&value, 0, &hasher, &mut leaves);
             }
             leaves
-        };
-        !leaves(&self.read).is_subset(&leaves(&self.written))
+        });
+        read.iter().any(|(leaf, count)| written.get(leaf) < Some(count))
     }
 }
 
@@ -48,8 +48,8 @@ pub(in crate::schema) fn is_same_json(first: &[String], second: &[String]) -> bo
     first == second || counts(first) == counts(second)
 }
 
-/// Adds a hash of each innermost value with its keys. The keys themselves would take quadratic memory.
-fn add_leaves(value: &Value, path: u64, hasher: &RandomState, leaves: &mut HashSet<u64>) {
+/// Counts each innermost value by a hash of it and its keys. The keys themselves would take quadratic memory.
+fn add_leaves(value: &Value, path: u64, hasher: &RandomState, leaves: &mut HashMap<u64, usize>) {
     match value {
         Value::Null => {}
         Value::Array(items) => items.iter().for_each(|item| add_leaves(item, path, hasher, leaves)),
@@ -59,7 +59,7 @@ fn add_leaves(value: &Value, path: u64, hasher: &RandomState, leaves: &mut HashS
             }
         }
         Value::Bool(_) | Value::Number(_) | Value::String(_) => {
-            leaves.insert(hasher.hash_one((path, value)));
+            *leaves.entry(hasher.hash_one((path, value))).or_default() += 1;
         }
     }
 }
@@ -76,6 +76,7 @@ mod tests {
 
         assert!(is_lost(r#"{"a":1,"b":0}"#, r#"{"a":1,"c":0}"#));
         assert!(is_lost(r#"[{"a":1},{"a":1,"b":{"a":1}}]"#, r#"[{"a":1},{"a":1}]"#));
+        assert!(is_lost(r#"[{"a":1},{"a":1}]"#, r#"[{"a":1},{}]"#));
         assert!(is_lost(r#"{"kind":"Gift"}"#, r#"{"kind":"Other"}"#));
 
         assert!(!is_lost(r#"{"a":1,"b":null,"c":[]}"#, r#"{"a":1}"#));
