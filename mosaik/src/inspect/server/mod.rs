@@ -131,9 +131,11 @@ impl InspectServer {
         };
 
         let is_upload = request == InspectRequest::Upload;
-        // A measurement has no pipe, and takes the place of a backup without a group's key.
-        let is_measurement = matches!(request, InspectRequest::Download(_));
-        let patience = if is_measurement { TIMEOUT } else { PIPE_PAUSE };
+        // These are read whole before anything is printed, and must not hold the place of a backup.
+        let patience = match request {
+            InspectRequest::Download(_) | InspectRequest::ReadState { .. } => TIMEOUT,
+            _ => PIPE_PAUSE,
+        };
         let (pipe, upload) = request.has_upload().then(|| duplex(CHUNK_BYTES)).unzip();
         let (first, feed) =
             match exchange.until_cancelled(self.respond(peer, request, upload)).await? {
