@@ -12,7 +12,7 @@ use super::{
     notes, spec,
 };
 use crate::{
-    discovery::{Catalog, PeerDelta, SignedPeerEntry, credential::Verdict},
+    discovery::{Catalog, PeerDelta, SignedPeerEntry},
     groups::{
         GroupCaller, GroupEvent, LeaveReason, StorageError,
         commands::{
@@ -288,11 +288,9 @@ impl Worker {
         // Tickets take time to check, and only a strict group that is not open yet counts its founders.
         let is_open = self.raft.active().is_some_and(|active| active.flags().open);
         if !is_open && !self.cx.core.is_observer() && spec::strict(self.cx.config()).is_some() {
-            let lacks_ticket = |peer: &&PeerId| {
-                let verdict =
-                    spec::verdict_with_leeway(self.cx.config().auth(), &self.cx.discovery, peer);
-                matches!(verdict, Some(Verdict::Invalid))
-            };
+            let (validators, discovery) = (self.cx.config().auth(), &self.cx.discovery);
+            let lacks_ticket =
+                |peer: &&PeerId| spec::has_run_without_ticket(validators, discovery, peer);
             non_founders.extend(self.peers.candidates().iter().filter(lacks_ticket));
         }
 

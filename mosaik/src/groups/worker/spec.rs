@@ -215,6 +215,22 @@ pub(super) fn verdict(
     ))
 }
 
+/// Returns true if a peer's tickets are invalid, and were so when it signed its record. Ones that have expired
+/// since may have been renewed behind a partition.
+pub(super) fn has_run_without_ticket(
+    validators: &[Arc<dyn TicketValidator>],
+    discovery: &Discovery,
+    peer: &PeerId,
+) -> bool {
+    let catalog = discovery.catalog();
+    let Some(record) = catalog.get(peer) else { return false };
+
+    [discovery.date(), record.updated_at()].into_iter().all(|date| {
+        let verdict = tickets::check_peer(validators, record, date, discovery.ticket_refusals());
+        matches!(verdict, Verdict::Invalid)
+    })
+}
+
 /// Like [`verdict`], with leeway for clock drift so that members are not removed too early. The
 /// leeway extends the end of a ticket's validity and does not move its start.
 pub(super) fn verdict_with_leeway(

@@ -22,7 +22,7 @@ pub(crate) struct Config {
     /// True from the loss of this node's stored log until it is a member again. It founds nothing
     /// meanwhile: that log may have been the last copy.
     pub(crate) has_lost_log: bool,
-    /// True if this node was started for a restore, and has not seen it yet.
+    /// True if this node was started for a restore, and has seen no state yet.
     pub(crate) awaits_restore: bool,
     /// The Raft timing of an incarnation that this node founds.
     pub(crate) timing: Timing,

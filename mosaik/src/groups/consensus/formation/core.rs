@@ -282,7 +282,7 @@ impl Formation {
             }
             Input::Raft(view) => {
                 if view.member == self.me && self.incarnation() == Some(view.incarnation) {
-                    self.config.awaits_restore &= !view.is_restored;
+                    self.config.awaits_restore &= !view.is_restored && view.logged == 0;
                     self.raft = Some(view);
                 }
             }

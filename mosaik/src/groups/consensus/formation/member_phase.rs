@@ -106,8 +106,13 @@ impl Formation {
             })
         };
         let is_bonded = || self.peers.bonded().any(|(_, status)| voters.contains(&status.member));
-        // Any other rival may be an empty copy, beside voters that are only out of reach.
-        let is_replaced = rivals().any(|rival| rival.is_restored) && !is_bonded();
+        // Any other rival may be an empty copy, or one that this incarnation has replaced.
+        let replaces = |rival: &FormationStatus| {
+            let ours = view.lineage.root().unwrap_or(state.incarnation);
+            let is_later = rival.lineage.root().or(rival.incarnation) > Some(ours);
+            rival.is_restored && (is_later || !view.is_restored)
+        };
+        let is_replaced = rivals().any(replaces) && !is_bonded();
         let lost = is_replaced || voters.iter().all(|voter| self.peers.is_forgotten(voter));
 
         // A descendant takes the observer over with its state.
