@@ -4,9 +4,9 @@ use std::{collections::BTreeSet, time::Duration};
 
 use mosaik::{
     Network, PeerId,
-    futures::StreamExt,
+    futures::{StreamExt, future::try_join_all},
     groups::{FailureCause, GroupKey, GroupReaderOf, Observe, Offset, ReaderError},
-    testing::Deployments,
+    testing::{Deployments, LinkQuality},
 };
 use mosaik_tests::{eventually, secs, within};
 use tokio::time::{Instant, sleep};
@@ -203,4 +203,19 @@ async fn readers_that_died_before_the_members_came_do_not_delay_the_founding(nod
 
     let members = [0, 1, 2].map(|node| v1::Till::join(&nodes[node], key()));
     within(secs(15), "the founding", members[0].when().online()).await;
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn member_that_is_thousands_of_commands_behind_is_unready(mut nodes: [Network; 3]) {
+    let members = start_members(&mut nodes).await;
+    let [leader, slow, _] = super::roles(&members);
+
+    nodes.set_link(leader, slow, LinkQuality::default().with_bandwidth(1_000));
+    try_join_all((0..5000).map(|_| members[leader].add(1))).await.unwrap();
+    let lags = || nodes[slow].readiness().reasons().concat().contains("lags behind its leader");
+    eventually(secs(10), "the lag", lags).await;
+    assert!(nodes[leader].readiness().is_ready());
+
+    nodes.set_link(leader, slow, LinkQuality::default());
+    eventually(secs(60), "its return", || nodes[slow].readiness().is_ready()).await;
 }

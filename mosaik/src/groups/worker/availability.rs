@@ -20,8 +20,7 @@ use crate::{
         member::{
             caller::LeaderStatus,
             results::{CLOSED, ResultsState},
-            staleness::staleness,
-            upkeep::awaits_restore,
+            staleness::was_current,
         },
     },
     id::PeerId,
@@ -89,11 +88,7 @@ impl Availability<'_> {
         let is_new = health.age() < STARTUP_LIMIT;
         let conflict = self.peers.key_conflict(Instant::now());
 
-        // A strong read waits for the commands that this member lacks.
-        let lags = self.cx.is_online()
-            && !self.cx.core.is_observer()
-            && !awaits_restore(&self.cx.core)
-            && staleness(&self.cx.core) > self.cx.config().consensus().query_timeout;
+        let lags = self.active.is_some_and(|active| self.lags(active));
 
         let mut unready = match self.active {
             _ if lags => Some(Unready::Lagging(format!(
@@ -121,6 +116,18 @@ impl Availability<'_> {
         health.set(unready);
 
         lags || is_awaited && is_new && self.cx.core.unready().is_some()
+    }
+
+    /// Returns true if a strong read would time out while it waits for the commands that this member lacks.
+    fn lags(&self, active: &ActiveIncarnation) -> bool {
+        // A lost leader or a long command hits all members at once, and must not make them all unready.
+        let is_own_fault =
+            || active.is_following() && active.node().is_in_touch() && !active.view().is_stalled;
+
+        active.node().lag() > self.cx.config().consensus().query_timeout
+            && is_own_fault()
+            && !self.cx.core.is_observer()
+            && was_current(&self.cx.core)
     }
 
     fn outdated_key_reason(&self) -> String {

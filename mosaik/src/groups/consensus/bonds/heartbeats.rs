@@ -43,7 +43,7 @@ pub(super) struct HeartbeatRequest {
     /// The heartbeats by the receiver's numbers for the bonds; empty to repeat the list.
     pub(super) heartbeats: Vec<(u64, Heartbeat)>,
     /// The commit indexes that the receiver has not acknowledged, by those numbers. An older node sends none.
-    #[serde(deserialize_with = "crate::schema::or_default")]
+    #[serde(deserialize_with = "crate::schema::or_default", skip_serializing_if = "Vec::is_empty")]
     pub(super) commits: Vec<(u64, u64)>,
 }
 
@@ -246,10 +246,11 @@ impl HeartbeatRound {
 
     /// Returns the commit indexes that the followers may not know, by their positions in the list.
     fn new_commits(&self) -> Vec<(usize, u64)> {
-        let all = self.members.iter().enumerate();
-        all.filter_map(|(at, (leader, _))| Some((at, leader.commit_index()?)))
-            .filter(|(at, index)| *index > self.known_commits[*at].load(Relaxed))
-            .collect()
+        let all = self.members.iter().zip(&self.known_commits).enumerate();
+        all.filter_map(|(at, ((leader, _), known))| {
+            Some((at, leader.report_commit(known.load(Relaxed))?))
+        })
+        .collect()
     }
 
     async fn request(&self, request: &HeartbeatRequest) -> Option<HeartbeatResponse> {

@@ -22,7 +22,7 @@ use tokio::{
 };
 
 use super::{
-    freshness::Freshness,
+    freshness::{AwaitedCommit, Freshness},
     node::RaftNode,
     stamp::LeaseStamp,
     type_config::{Types, Vote},
@@ -325,7 +325,9 @@ impl RaftNode {
     pub(crate) fn current_at(&self) -> Option<Instant> {
         let now = Instant::now();
         match self.current_view().role {
-            Role::Leader if self.is_in_touch() => Some(now),
+            Role::Leader if self.is_in_touch() => {
+                Some(self.first_awaited().map_or(now, |commit| commit.current_at))
+            }
             Role::Leader => now.checked_sub(self.contact().lease),
             Role::Follower | Role::Learner | Role::Candidate => {
                 let applied = self.applied().entry;
@@ -333,6 +335,16 @@ impl RaftNode {
             }
             Role::Stopped => None,
         }
+    }
+
+    /// Returns the time for which this member has known of a commit without applying it.
+    pub(crate) fn lag(&self) -> Duration {
+        self.first_awaited().map_or(Duration::ZERO, |commit| commit.reported_at.elapsed())
+    }
+
+    fn first_awaited(&self) -> Option<AwaitedCommit> {
+        let applied = self.applied().entry;
+        self.contact().lock().freshness.first_awaited(applied)
     }
 
     /// Returns true if this member expects heartbeats or responses from `member`, and they have
@@ -389,9 +401,12 @@ impl RaftNode {
         is_promised
     }
 
-    /// Returns the index of the last entry that this member knows to be committed.
-    pub(crate) fn commit_index(&self) -> Option<u64> {
-        self.log().commit_index()
+    /// Returns the commit index for a heartbeat, if it is after `known`.
+    pub(crate) fn report_commit(&self, known: u64) -> Option<u64> {
+        let index = self.log().commit_index().filter(|index| *index > known)?;
+        // A leader may apply more slowly than its followers, which respond to their own callers.
+        self.on_leader_commit(self.me(), index);
+        Some(index)
     }
 
     /// Records the commit index in a heartbeat, before that is accepted.
@@ -399,7 +414,7 @@ impl RaftNode {
         // Any other member may be in another incarnation. Its heartbeat is refused, so it repeats the index.
         if self.log().vote().is_some_and(|vote| vote.leader_id.voted_for == from) {
             let applied = self.applied().entry;
-            self.contact().lock().freshness().on_commit(index, applied);
+            self.contact().lock().freshness().on_commit(index, applied, Instant::now());
         }
     }
 

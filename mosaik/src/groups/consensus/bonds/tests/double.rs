@@ -50,9 +50,9 @@ impl ServedNode {
         }
     }
 
-    pub(crate) fn commit_index(&self) -> Option<u64> {
+    pub(crate) fn report_commit(&self, known: u64) -> Option<u64> {
         match self {
-            Self::Raft(node) => node.commit_index(),
+            Self::Raft(node) => node.report_commit(known),
             Self::Toy(_) => None,
         }
     }
