@@ -197,7 +197,8 @@ impl HandlerLoad {
 
         // By that alone, a handler that runs long calls in parallel would never get more of them.
         let doubled = 2 * calls;
-        if assignment.is_early {
+        // An early call that later ones have slowed down says nothing of a single call's time.
+        if assignment.is_early && self.calls < FIRST_SHARE {
             self.has_long_calls = safe < doubled;
         }
         let may_try = self.timed_out_at.is_none_or(|at| call.end > at + LONGEST_PROBE_PAUSE);

@@ -297,7 +297,11 @@ impl StageCaller {
                 }
                 Err(AttemptError::of_skip(reason))
             }
-            Err(CallAttemptError::Lost(error)) => Err(AttemptError::of_request(error)),
+            Err(CallAttemptError::Lost(error)) => Err(match AttemptError::of_request(error) {
+                // A handler gives up a request that has not arrived in time, and names no reason.
+                AttemptError::NoResult(_) if Instant::now() >= deadline => AttemptError::TimedOut,
+                error => error,
+            }),
         }
     }
 
