@@ -99,20 +99,9 @@ impl Formation {
             return None;
         }
 
-        let rivals = || {
-            let statuses = self.peers.bonded().map(|(_, status)| status);
-            statuses.filter(|status| {
-                status.leads_open() && status.incarnation != Some(state.incarnation)
-            })
-        };
+        let rivals = || self.peers.rivals_of(state.incarnation);
         let is_bonded = || self.peers.bonded().any(|(_, status)| voters.contains(&status.member));
-        // Any other rival may be an empty copy, or one that this incarnation has replaced.
-        let replaces = |rival: &FormationStatus| {
-            let ours = view.lineage.root().unwrap_or(state.incarnation);
-            let is_later = rival.lineage.root().or(rival.incarnation) > Some(ours);
-            rival.is_restored && (is_later || !view.is_restored)
-        };
-        let is_replaced = rivals().any(replaces) && !is_bonded();
+        let is_replaced = rivals().any(|(_, rival)| replaces(rival, view)) && !is_bonded();
         let lost = is_replaced || voters.iter().all(|voter| self.peers.is_forgotten(voter));
 
         // A descendant takes the observer over with its state.
@@ -350,6 +339,14 @@ impl Formation {
         self.raft = Some(view);
         parted
     }
+}
+
+/// Returns true if a rival was restored in the place of this incarnation. Any other may be an empty copy, or
+/// one that this incarnation has replaced.
+fn replaces(rival: &FormationStatus, view: &FormationView) -> bool {
+    let ours = view.lineage.root().unwrap_or(view.incarnation);
+    let is_later = rival.lineage.root().or(rival.incarnation) > Some(ours);
+    rival.is_restored && (is_later || !view.is_restored)
 }
 
 /// A deliberate fault.

@@ -217,6 +217,15 @@ impl Peers {
         })
     }
 
+    /// Returns the leaders of the open incarnations other than `ours`.
+    pub(super) fn rivals_of(
+        &self,
+        ours: IncarnationId,
+    ) -> impl Iterator<Item = (&PeerId, &FormationStatus)> {
+        self.bonded()
+            .filter(move |(_, status)| status.leads_open() && status.incarnation != Some(ours))
+    }
+
     /// Returns the leader of the open incarnation that would win a contest, if there is one.
     pub(super) fn best_to_join(&self) -> Option<(&PeerId, IncarnationId)> {
         self.bonded

@@ -77,9 +77,7 @@ impl Formation {
 
     /// Returns the open incarnation that a member of `ours` may leave for without a contest.
     pub(super) fn successor(&self, ours: IncarnationId) -> Option<IncarnationId> {
-        let statuses = self.peers.bonded().map(|(_, status)| status);
-        let rivals =
-            statuses.filter(|status| status.leads_open() && status.incarnation != Some(ours));
+        let rivals = self.peers.rivals_of(ours).map(|(_, status)| status);
         let best = rivals.max_by_key(|rival| (rival.lineage.contains(ours), rival.index))?;
         let may_follow = self.config.strict.is_none() || best.lineage.contains(ours);
         if may_follow { best.incarnation } else { None }

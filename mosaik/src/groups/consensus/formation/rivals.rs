@@ -66,10 +66,8 @@ impl Formation {
 
         let rivals: Vec<(PeerId, IncarnationId)> = self
             .peers
-            .bonded()
-            .filter(|(_, status)| status.leads_open())
+            .rivals_of(state.incarnation)
             .filter_map(|(peer, status)| Some((*peer, status.incarnation?)))
-            .filter(|(_, incarnation)| *incarnation != state.incarnation)
             .collect();
         if rivals.is_empty() {
             state.stuck_since = None;
