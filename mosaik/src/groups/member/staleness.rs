@@ -12,7 +12,7 @@ use crate::util::sync::Mutex;
 struct LastCurrent(Mutex<Option<Instant>>);
 
 /// Records the time at which an online member was last current. Call it before it goes offline or loses its node.
-pub(super) fn record_contact(core: &MemberState) {
+pub(super) fn record_freshness(core: &MemberState) {
     // The empty state that a backup is to replace is not the group's.
     let has_state = core.leader_status().borrow().online && !awaits_restore(core);
     if has_state && let Some(at) = core.node().and_then(|node| node.current_at()) {
@@ -33,6 +33,6 @@ pub(crate) fn was_current(core: &MemberState) -> bool {
 
 /// Returns the time since the state was last current; `Duration::MAX` if it has never been.
 pub(crate) fn staleness(core: &MemberState) -> Duration {
-    record_contact(core);
+    record_freshness(core);
     core.service::<LastCurrent>().0.lock().map_or(Duration::MAX, |at| at.elapsed())
 }

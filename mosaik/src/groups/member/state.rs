@@ -18,7 +18,7 @@ use super::{
     content::CollectionContent, membership::SharedMembership, meter::MemberCounters,
     monitors::ReplicaMonitors, query_gate::QueryGate, reader::ReaderControl,
     results::MemberResults, served_readers::ServedReaders, services::ServiceList,
-    staleness::record_contact, time::GroupClock, upkeep::MemberUpkeep,
+    staleness::record_freshness, time::GroupClock, upkeep::MemberUpkeep,
 };
 use crate::{
     functions::UnlistedHandler,
@@ -360,7 +360,7 @@ impl MemberState {
         }
         self.health.end(failure);
 
-        record_contact(self);
+        record_freshness(self);
         self.node.store(None);
         self.caller.close();
         self.handlers.lock().clear();

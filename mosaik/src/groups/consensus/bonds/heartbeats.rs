@@ -3,7 +3,8 @@
 //! One task for each heartbeat interval in use lists the groups that this node leads, and sends each
 //! peer one request. While nothing changes and every lease is fresh, the request carries only the
 //! number of the list and the new commit indexes, and each side advances one [`LeaseStamp`]. An idle group
-//! then costs no bytes, and no more time than the load of its commit index. Otherwise both sides look at each group in each interval.
+//! then costs no bytes, and no more time than the load of its commit index. Otherwise both sides look at
+//! each group in each interval.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -246,11 +247,13 @@ impl HeartbeatRound {
 
     /// Returns the commit indexes that the followers may not know, by their positions in the list.
     fn new_commits(&self) -> Vec<(usize, u64)> {
-        let all = self.members.iter().zip(&self.known_commits).enumerate();
-        all.filter_map(|(at, ((leader, _), known))| {
-            Some((at, leader.report_commit(known.load(Relaxed))?))
-        })
-        .collect()
+        let mut news = Vec::new();
+        for (at, (leader, _)) in self.members.iter().enumerate() {
+            if let Some(index) = leader.report_commit(self.known_commits[at].load(Relaxed)) {
+                news.push((at, index));
+            }
+        }
+        news
     }
 
     async fn request(&self, request: &HeartbeatRequest) -> Option<HeartbeatResponse> {

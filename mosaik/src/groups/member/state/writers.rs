@@ -12,7 +12,7 @@ use crate::groups::{
         raft::RaftNode,
     },
     health::event::GroupEvent,
-    member::{caller::LeaderStatus, staleness::record_contact},
+    member::{caller::LeaderStatus, staleness::record_freshness},
     replica::state::StateOrigin,
     types::log_end::LogEndTracker,
 };
@@ -45,14 +45,14 @@ impl MemberWriter {
     }
 
     pub(crate) fn set_node(&self, node: Option<Arc<RaftNode>>) {
-        record_contact(&self.0);
+        record_freshness(&self.0);
         self.0.node.store(node);
     }
 
     /// Publishes the status that the application sees, and emits events for its changes.
     pub(crate) fn set_leader_status(&self, now: LeaderStatus) {
         if !now.online {
-            record_contact(&self.0);
+            record_freshness(&self.0);
         }
         let before = self.0.leader_status.send_replace(now);
         self.0.counts.record_status_change(&before, &now);
