@@ -7,7 +7,7 @@
 #                                     that tests/released/COMMIT lists, each with the reason
 #   tests/released.sh nodes [OPTION]  its nodes and today's work together; the options are those of
 #                                     `faults --scenario rollout`
-#   tests/released.sh --of COMMIT ... the same for an older release than the newest, or for `all`
+#   tests/released.sh --of COMMIT ... `compile` or `test` for an older release than the newest, or for `all`
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 cd "$root"
@@ -86,16 +86,6 @@ against_today() {
     [ ! -f "$platforms" ] || sed -i "s|env!(\"CARGO_MANIFEST_DIR\")|\"$root\"|" "$platforms"
 }
 
-# has_guests COMMIT: succeeds if the release has clients and tailing readers.
-has_guests() {
-    [ "$1" != 6512ee7 ]
-}
-
-# serves_pipelines COMMIT: succeeds if a source is to work with the release's handlers and members.
-serves_pipelines() {
-    has_guests "$1" && [ "$1" != 94dcfe2f ]
-}
-
 # released_service COMMIT: builds the service of the scenario `rollout` with the release's crate, as
 # target/debug/examples/released-service. Today's packages are in the workspace, under another version
 # and unbuilt, so that third-party crates have the features with which the tests have built them.
@@ -119,18 +109,14 @@ edition.workspace = true
 mosaik = { path = "../$1/mosaik", default-features = false, features = ["main", "prometheus"] }
 $(printf '%s.workspace = true\n' anyhow clap serde serde_json tokio)
 END
-    local condition='any()'
-    if has_guests "$1"; then condition='all()'; fi
     cat >"$folder/service/examples/released-service.rs" <<END
 #[allow(dead_code)]
 #[path = "$root/tests/campaigns/src/faults/rollout/node.rs"]
 mod node;
-#[cfg($condition)]
 #[path = "$root/tests/campaigns/src/faults/rollout/guest.rs"]
 mod guest;
 
 fn main() -> std::process::ExitCode {
-    #[cfg($condition)]
     if std::env::var("FAULTS_ROLE").is_ok_and(|role| role.contains("RolloutGuest")) {
         return guest::serve_guest();
     }
@@ -147,19 +133,8 @@ async fn main(network: mosaik::Network) -> anyhow::Result<()> {
     chain::serve(&network).await
 }
 END
-    local examples=(--example released-service)
-    if serves_pipelines "$1"; then examples+=(--example released-chain); fi
-    cargo build --manifest-path "$folder/Cargo.toml" --workspace "${examples[@]}"
-}
-
-# The nodes of 0.1.0 share streams with today's, and refuse their groups.
-first_nodes() {
-    unpack "$1" "$1"
-    as_members "$1" mosaik mosaik-macros examples examples/orderbook tests
-    cargo build --manifest-path "$folder/Cargo.toml" -p mosaik-tests --bin test-node
-    cp "$built/test-node" "$folder/test-node"
-    RELEASED_NODE=$folder/test-node cargo test --locked --workspace --test extended -- \
-        --ignored released::
+    cargo build --manifest-path "$folder/Cargo.toml" --workspace \
+        --example released-service --example released-chain
 }
 
 # What a release's tests and today's would say of a wrong value differently: --skip for each.
@@ -194,20 +169,15 @@ for commit in "${commits[@]}"; do
         cargo test --manifest-path "$folder/Cargo.toml" "${programs[@]}" -- \
             $(skipped "$commit") "$@"
         ;;
-    nodes:97981d3) first_nodes "$commit" ;;
-    nodes:*)
+    "nodes:${RELEASED[-1]}")
         released_service "$commit"
         # With an example, the features are those of the tests, and nothing is built again.
         cargo build --locked --workspace --bin faults --example hello
-        guests=()
-        if has_guests "$commit"; then guests=(--guests half); fi
         # Three nodes, with each storage and each quorum.
         "$built/faults" --scenario rollout --from "$built/examples/released-service" \
-            --seed 8 --runs 4 --jobs 2 --megabytes 1 "${guests[@]}" "$@"
-        if serves_pipelines "$commit"; then
-            RELEASED_NODE=$built/examples/released-chain cargo test --locked --workspace --test extended -- \
-                --ignored source_works_with_released_handlers_and_members
-        fi
+            --seed 8 --runs 4 --jobs 2 --megabytes 1 --guests half "$@"
+        RELEASED_NODE=$built/examples/released-chain cargo test --locked --workspace --test extended -- \
+            --ignored source_works_with_released_handlers_and_members
         ;;
     *) usage ;;
     esac

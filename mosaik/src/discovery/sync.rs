@@ -20,7 +20,6 @@ use super::{
         CatalogDigests, CatalogMergeOutcome, CatalogParts, Summary, SyncItem, Want, exchange,
     },
     entry::RawPeerId,
-    gossip,
     refusal::Refusal,
     shared::DiscoveryState,
     worker::CatalogSyncLimiter,
@@ -114,7 +113,7 @@ pub(super) async fn initiate(
     let exchange = async {
         let (send, recv) = link.open(StreamKind::Sync).await?;
         let mut exchange = CatalogSync::new(shared, link.peer(), send, recv, MAX_TIME, None);
-        exchange.initiate(link.version() >= gossip::SINCE_VERSION).await?;
+        exchange.initiate().await?;
         Ok(exchange.end())
     };
     let outcome = timeout(MAX_TIME, exchange).await.unwrap_or(Err(SyncError::TimedOut));
@@ -206,11 +205,11 @@ impl<'a> CatalogSync<'a> {
     }
 
     /// `by_parts`: the peer can compare catalogs part by part.
-    async fn initiate(&mut self, by_parts: bool) -> Result<(), SyncError> {
+    async fn initiate(&mut self) -> Result<(), SyncError> {
         // Refresh this node's heartbeat, which is part of the summary.
         self.shared.local();
 
-        let summary = if by_parts && self.shared.catalog().signed_peers_count() > MAX_SMALL {
+        let summary = if self.shared.catalog().signed_peers_count() > MAX_SMALL {
             let digests = self.shared.read(exchange::digests);
             self.send_page(&Page::Digests(digests.to_bytes())).await?;
             self.end_round().await?;

@@ -39,7 +39,7 @@ use super::{
     catalog::{CatalogState, News},
     config::Config,
     entry::MAX_ADDRESSES,
-    gossip::{self, AnnounceSchedule, DueAnnouncement, Gossip, Neighbors},
+    gossip::{AnnounceSchedule, DueAnnouncement, Gossip, Neighbors},
     purged::PurgedPeers,
     reach::PeerConnector,
     shared::{DiscoveryState, Notice},
@@ -56,8 +56,6 @@ use crate::{
 const SYNC_DELAY: Duration = Duration::from_secs(1);
 /// The extra delay on the side with the greater id, so that the other side initiates the sync.
 const SYNC_STAGGER: Duration = Duration::from_millis(500);
-/// The interval between syncs with a connected peer that cannot gossip with this node.
-const COMPARE_PAUSE: Duration = Duration::from_secs(2);
 /// The interval between checks for too few neighbours.
 const HEAL_INTERVAL: Duration = Duration::from_secs(5);
 /// The neighbour count below which healing dials the peers that sources found.
@@ -271,9 +269,6 @@ impl Worker {
             for other in self.neighbors_except(&peer) {
                 self.syncs.want(other, now);
             }
-        }
-        if self.transport().link(&peer).is_some_and(|link| link.version() < gossip::SINCE_VERSION) {
-            self.syncs.want(peer, now + COMPARE_PAUSE);
         }
 
         self.choose_neighbors(now);

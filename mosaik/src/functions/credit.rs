@@ -68,13 +68,9 @@ impl CreditGranter {
         exchange: &mut Exchange,
     ) -> Result<Self, RequestError> {
         let unlimited = streams.unlimited.clone().try_acquire_owned().ok();
-        let mut granted = StreamPosition::UNLIMITED;
-        if exchange.link().supports(Capability::StreamCredit) {
-            if unlimited.is_none() {
-                granted = StreamPosition::default();
-            }
-            exchange.push(granted.encode()).await?;
-        }
+        let granted =
+            if unlimited.is_some() { StreamPosition::UNLIMITED } else { StreamPosition::default() };
+        exchange.push(granted.encode()).await?;
 
         Ok(Self {
             streams: streams.clone(),

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 
 use super::{
-    Capability, Exchange, Link, StreamKind,
+    Exchange, Link, StreamKind,
     error::OpenError,
     lane::LaneConnection,
     message::MessageReader,
@@ -53,14 +53,12 @@ impl IdleStreams {
 }
 
 impl Link {
-    /// Like [`Link::open_exchange`] for a call. It uses a kept stream, unless all are busy or the peer
-    /// keeps none.
+    /// Like [`Link::open_exchange`] for a call. It uses a kept stream, unless all are busy.
     pub(crate) async fn open_kept_exchange(&self) -> Result<Exchange, OpenError> {
         // The other half of the quota is for streams whose end the peer has not seen yet.
         let kind = StreamKind::KeptCalls;
         let quota = self.0.shares.of(kind);
-        let may_keep =
-            self.supports(Capability::KeptCalls) && quota.available_permits() > kind.share() / 2;
+        let may_keep = quota.available_permits() > kind.share() / 2;
         let Some(permit) = may_keep.then(|| quota.clone().try_acquire_owned().ok()).flatten()
         else {
             return self.open_exchange(StreamKind::Call).await;

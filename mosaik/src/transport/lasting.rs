@@ -16,7 +16,7 @@ use std::{
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::{Capability, Exchange, Link, RequestError, StreamKind};
+use super::{Exchange, Link, RequestError, StreamKind};
 use crate::system::tasks::timeout;
 
 /// The most calls and response streams that one node has open at another. A further call is refused
@@ -101,8 +101,7 @@ impl Exchange {
         let kind = self.kind();
         // Requests in the first half of the quota keep their permits, and need no timer.
         let is_crowded = link.0.shares.of(kind).available_permits() < kind.share() / 2;
-        let may_release = is_crowded && link.supports(Capability::LastingRequests);
-        let guard = if may_release { self.quota_guard().cloned() } else { None };
+        let guard = if is_crowded { self.quota_guard().cloned() } else { None };
 
         let mut response = pin!(self.receive(limit));
         let early = match &guard {

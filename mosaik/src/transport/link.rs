@@ -23,7 +23,7 @@ use super::{
     close::CloseReason,
     connection::{Binding, Connection, SideLaneKind},
     error::OpenError,
-    hello::{Capability, Clocks, ConnectionTag, HelloClaim, LaneSignal},
+    hello::{CAPABILITIES, Capability, Clocks, ConnectionTag, HelloClaim, LaneSignal},
     kept::IdleStreams,
     lasting::LastingRequests,
     side::SideLane,
@@ -115,6 +115,11 @@ impl Link {
     /// Returns true if both ends have announced this capability.
     pub(crate) fn supports(&self, capability: Capability) -> bool {
         self.0.claim.capabilities & capability as u64 != 0
+    }
+
+    /// Returns true if the peer lacks a capability that all supported releases have.
+    pub(crate) fn is_outdated(&self) -> bool {
+        self.0.claim.capabilities & CAPABILITIES != CAPABILITIES
     }
 
     /// The wall clocks of both ends during the hello.

@@ -21,6 +21,3 @@ pub(super) use schedule::{AnnounceSchedule, DueAnnouncement};
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) use neighbor::{GossipMessage, samples};
-
-/// The first wire protocol version with this gossip. Older peers get catalog syncs instead.
-pub(super) const SINCE_VERSION: u32 = 2;

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::{sync::mpsc, time::timeout};
 
 use super::{
-    Neighbors, SINCE_VERSION,
+    Neighbors,
     inbound::{GossipOutcome, merge_gossip},
     outbox::Outbox,
     shares::GossipQuotaStatus,
@@ -58,8 +58,6 @@ pub(in crate::discovery) enum GossipMessage {
 pub(in crate::discovery) enum ChooseError {
     #[error("it cannot be reached: {0}")]
     Unreachable(#[from] DialError),
-    #[error("it runs an earlier release, which gossips in another way")]
-    OlderProtocol,
     #[error(transparent)]
     Open(#[from] OpenError),
     #[error(transparent)]
@@ -87,9 +85,6 @@ impl Gossip {
     ) -> Result<(), ChooseError> {
         let Some(guard) = self.neighbors.request(peer) else { return Ok(()) };
         let link = reach.connect(peer.into()).await?;
-        if link.version() < SINCE_VERSION {
-            return Err(ChooseError::OlderProtocol);
-        }
 
         let requesting = async {
             let (send, recv) = link.open(StreamKind::Gossip).await?;
@@ -118,9 +113,6 @@ impl Gossip {
         let peer = link.peer();
         let mut writer = MessageWriter::new(send);
         let mut reader = MessageReader::new(recv, MAX_MESSAGE_BYTES);
-        if link.version() < SINCE_VERSION {
-            return writer.reset(CloseReason::UnsupportedVersion);
-        }
 
         let Ok(first) = timeout(READ_TIMEOUT, reader.next::<GossipMessage>()).await else {
             return writer.reset(CloseReason::Timeout);

@@ -11,9 +11,6 @@ use crate::{
 /// The explanation of a mismatch without both sides' types.
 pub(super) const SAME_VERSION: &str =
     "`mosaik describe` shows both; run the same version of them at both ends";
-/// The explanation of a mismatch with a handler that cannot send its types.
-pub(super) const LACKS_LAYOUTS: &str = "that node runs an earlier release of mosaik, which cannot \
-    follow a change of types: upgrade mosaik first, with unchanged types";
 /// The most mismatches that are remembered. Beyond it, an earlier one may be logged again.
 const MAX_LOGGED: usize = 256;
 

@@ -11,7 +11,7 @@ use tracing::Instrument;
 
 use super::{
     candidates::HandlerCandidate,
-    mismatch::{LACKS_LAYOUTS, SAME_VERSION, log_mismatch},
+    mismatch::{SAME_VERSION, log_mismatch},
     resolution::{HandlerVersion, PreparedRequest, ResponseDecoder},
     route::CallRoute,
 };
@@ -32,9 +32,7 @@ use crate::{
     schema::{Fingerprint, Schema, evolution::Fidelity, sealed::ZoneLabel},
     system::spans,
     trace::{self, TraceContext},
-    transport::{
-        Capability, CloseReason, Exchange, LEAST_UNUSED, OpenError, RequestError, StreamKind,
-    },
+    transport::{CloseReason, Exchange, LEAST_UNUSED, OpenError, RequestError, StreamKind},
     util::backoff::Backoff,
 };
 
@@ -363,11 +361,13 @@ impl CallerState {
         let mut version = self.cached_version(*peer.id());
         let mut type_exchanges = 0;
         while type_exchanges <= MAX_TYPE_EXCHANGES {
-            let has_layouts = link.supports(Capability::CallTypes);
-            let request = match has_layouts {
-                true => self.prepare(request, &version, search.item.is_some()),
-                false => PreparedRequest::new(prefix(&self.types), request.clone()),
-            };
+            if link.is_outdated() {
+                return Err(CallAttemptError::Passed(HandlerSkipReason::Unsupported(
+                    "its node runs a release of mosaik that is too old for this one; upgrade it"
+                        .into(),
+                )));
+            }
+            let request = self.prepare(request, &version, search.item.is_some());
             let Some(permit) = link.reserve_call() else {
                 return Err(CallAttemptError::Passed(HandlerSkipReason::Full));
             };
@@ -407,15 +407,11 @@ impl CallerState {
                 RequestError::Refused(CloseReason::SchemaMismatch) => match request.refusal {
                     Some((_, reason)) => return Err(CallAttemptError::Passed(reason)),
                     // The sender of a long request gets no types with the refusal, and must request them.
-                    None if has_layouts && request.body.len() > SHORT_BYTES => {
+                    None if request.body.len() > SHORT_BYTES => {
                         version = HandlerVersion::Unknown;
                         type_exchanges += 1;
                     }
-                    None if has_layouts => break,
-                    None => {
-                        let reason = HandlerSkipReason::OtherTypes(LACKS_LAYOUTS.into());
-                        return Err(CallAttemptError::Passed(reason));
-                    }
+                    None => break,
                 },
                 // The peer does not know this node yet: sync catalogs and retry once.
                 RequestError::Refused(CloseReason::UnknownPeer) if may_resend => {

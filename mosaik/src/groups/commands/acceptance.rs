@@ -12,8 +12,7 @@ use super::{
 };
 use crate::{
     groups::{
-        GroupCaller, MemberState,
-        compat::Feature,
+        MemberState,
         member::content::GrowthCheck,
         replica::{
             encoding::{
@@ -127,10 +126,7 @@ impl CommandChecker<'_> {
 
     fn verdict(&mut self, binding: &FormatBinding, command: &[u8]) -> CommandVerdict {
         if self.is_forbidden(binding, command) {
-            return match may_refuse(self.core) {
-                true => CommandVerdict::Refused(CommandRefusal::NotAllowed),
-                false => CommandVerdict::Rejected,
-            };
+            return CommandVerdict::Refused(CommandRefusal::NotAllowed);
         }
         if let Err(error) = self.core.config().formats.check_command(binding, command) {
             self.first_rejection.get_or_insert(error);
@@ -161,11 +157,7 @@ impl CommandChecker<'_> {
     }
 }
 
-fn may_refuse(core: &GroupCaller) -> bool {
-    core.formats().levels.check(Feature::Refusals).is_ok()
-}
-
-/// Returns `None` unless the run may take a collection beyond its limit, and all members know that refusal.
+/// Returns `None` unless the run may take a collection beyond its limit.
 fn growth_check(core: &MemberState, time_us: u64, run: &EncodedRun) -> Option<GrowthCheck> {
     let content = core.collection()?;
     let bytes = content.bytes();
@@ -173,13 +165,12 @@ fn growth_check(core: &MemberState, time_us: u64, run: &EncodedRun) -> Option<Gr
 
     let is_near =
         bytes + run.bytes().len() as u64 * MAX_GROWTH > core.config().consensus().state_limit;
-    (is_near && may_refuse(core)).then(|| content.growth_check(core, time_us))
+    is_near.then(|| content.growth_check(core, time_us))
 }
 
 /// Returns the first bytes of the commands that are refused to the caller of this run.
 fn panicking_methods(core: &MemberState, run: &EncodedRun) -> Vec<u8> {
-    let applies_to =
-        |session| run.view().is_some_and(|run| run.session == session) && may_refuse(core);
+    let applies_to = |session| run.view().is_some_and(|run| run.session == session);
     let refused = core.monitors().panics.refused(Instant::now()).into_iter();
     refused.filter(|(session, _)| applies_to(*session)).map(|(_, method)| method).collect()
 }

@@ -4,7 +4,6 @@ pub(crate) mod acceptance;
 pub(crate) mod applier;
 pub(crate) mod backup;
 pub(crate) mod cursor_tickets;
-mod features;
 pub(crate) mod key_limits;
 pub(crate) mod method_tickets;
 pub(crate) mod notices;

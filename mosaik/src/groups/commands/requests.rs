@@ -30,21 +30,21 @@ pub(crate) enum MemberRequest {
     Leave,
     /// Appends a part of a backup.
     Restore(Bytes),
-    /// Requests the summary of the applied state.
-    History,
+    /// Not sent. It keeps the positions of the further variants.
+    Retired,
     /// Commits a batch. The response is false if the state included it already.
     Replay(ReplayBatch),
     /// Like `Replay`, for a group that has switched to the format of this generation.
     ReplayIn(ReplayBatch, u8),
     /// Sets the date back, or continues the time of a backup. The response is a `ResetResponse`.
     ResetTime { backup: Option<LogTime> },
-    /// To any member. The response is its `ReaderLevel`.
+    /// From an older leader to any member. The response is the level of its readers.
     ReaderLevel,
     /// The response is an `UpkeepResponse`.
     Upkeep(UpkeepRequest),
     /// To any member. The response is its `ScrubProgress`.
     ScrubProgress,
-    /// Like `History`, with what the journal adds for the state of this summary.
+    /// Requests the summary of the applied state, with what the journal adds for the state of this one.
     HistoryFor(Box<HistorySummary>),
     /// Sends one of several batches of a rebuild, which the leader commits once it has the last. The
     /// response is false if it has not taken this one.
@@ -55,13 +55,11 @@ pub(crate) enum MemberRequest {
 pub(crate) struct AppendedResponse {
     /// The index of the last command up to the request's entry.
     pub(crate) last: Index,
-    /// True if a command of the request was refused. Older releases refuse none, and end
-    /// before it.
-    #[serde(deserialize_with = "schema::or_default")]
+    /// True if a command of the request was refused.
     pub(crate) has_refusal: bool,
 }
 
-/// Precedes a refusal. It is no valid varint, so an older node takes the request as failed.
+/// Precedes a refusal. It is no valid varint, so no response begins with it.
 const REFUSED: &[u8] = &[0xff; 10];
 
 pub(crate) fn encode_refusal(refusal: RequestRefusal) -> Bytes {

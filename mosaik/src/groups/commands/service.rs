@@ -15,7 +15,7 @@ use super::{
     time_reset::reset_as_leader,
 };
 use crate::groups::{
-    compat::{Feature, ReaderLevel},
+    compat::FeatureLevel,
     consensus::{
         bonds::RequestHandler,
         raft::{RaftNode, transmission_limit},
@@ -151,19 +151,14 @@ impl MemberService {
                 let CheckedRun { payload, has_refusal } = self.check_run(&node, from, run).await?;
                 self.append(&node, payload, has_refusal).await
             }
-            MemberRequest::ReaderLevel => {
-                Ok(encode(&ReaderLevel::new(self.core.formats().levels.lowest_reader())))
-            }
+            MemberRequest::ReaderLevel => Ok(encode(&FeatureLevel::OF_READERS)),
             MemberRequest::Upkeep(request) => {
                 let response =
                     Box::pin(super::upkeep::log_as_leader(&self.core, &node, request)).await;
                 Ok(encode(&response?))
             }
             MemberRequest::ScrubProgress => Ok(encode(&ScrubProgress::of(&self.core))),
-            MemberRequest::History => {
-                let summary = node.inspect(|applier: &ReplicaApplier| applier.replica().summary());
-                Ok(encode(&Box::pin(summary).await.ok_or(GroupRequestError::STOPPED)?))
-            }
+            MemberRequest::Retired => Err(RequestRefusal::Malformed.into()),
             MemberRequest::HistoryFor(theirs) => {
                 let summary = node.inspect(move |applier: &ReplicaApplier| {
                     applier.replica().summary_for(&theirs)
@@ -298,9 +293,7 @@ impl MemberService {
             return Err(RequestRefusal::ForeignCaller.into());
         }
 
-        if self.core.formats().levels.check(Feature::DistinctJobs).is_ok() {
-            batch.set_distinct_jobs();
-        }
+        batch.set_distinct_jobs();
         let payload =
             LogPayload::replay(self.core.now_us(), &batch, node.last().index(), generation)
                 .ok_or(RequestRefusal::Malformed)?;

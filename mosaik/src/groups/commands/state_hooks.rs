@@ -1,6 +1,6 @@
 //! The features that follow a member's replica. The applier calls them here, and names none of them.
 
-use super::{features, key_limits, reports, time_reset};
+use super::{reports, time_reset};
 use crate::groups::{MemberState, replica::state::Replica};
 
 /// Passes a new state to the features, before any caller learns of it. Returns true if the watchers of the
@@ -10,8 +10,9 @@ pub(super) fn on_state(member: &MemberState, replica: &Replica, is_revealed: boo
     let is_reset = time_reset::publish_time(member, replica, is_revealed);
 
     member.counts().set_sessions(replica.session_count());
-    key_limits::publish_usage(member, &member.monitors().keys, replica);
-    features::require_used(member, replica);
+    if let Some(keys) = replica.key_usage() {
+        member.monitors().keys.set_usage(member.config(), keys);
+    }
     if is_revealed {
         member.upkeep().set_marks(replica.marks().unwrap_or_default());
     }

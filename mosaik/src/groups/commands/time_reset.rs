@@ -6,14 +6,13 @@ use serde::{Deserialize, Serialize};
 use tokio::time::timeout;
 
 use super::{
-    features::{self, SilentMembers},
     request_error::GroupRequestError,
     requests::{MemberRequest, encode, leader_response},
 };
 use crate::{
     groups::{
         MemberState, OperateError,
-        compat::{Feature, advice},
+        compat::FeatureLevel,
         consensus::raft::RaftNode,
         member::time::{estimate::MAX_SLEWED, micros},
         replica::state::{Control, LogPayload, LogTime, Replica},
@@ -29,9 +28,9 @@ const MAX_AHEAD_US: u64 = 100 * 365 * 86_400_000_000;
 pub(crate) enum ResetResponse {
     /// The date has gone back by this many microseconds.
     Done(u64),
-    /// This peer, or a reader of it, would skip the entry.
+    /// From an older leader: this peer, or a reader of it, would skip the entry.
     HeldBack(PeerId),
-    /// The level of this voter is unknown.
+    /// From an older leader: the level of this voter is unknown.
     Disconnected(PeerId),
 }
 
@@ -54,10 +53,6 @@ pub(crate) async fn reset(
     backup: Option<LogTime>,
 ) -> Result<Duration, OperateError> {
     let request = async {
-        if let Err(peer) = core.formats().levels.check(Feature::GroupTime) {
-            return Ok(ResetResponse::HeldBack(peer));
-        }
-
         core.leader_status()
             .subscribe()
             .wait_for(|status| status.online)
@@ -71,7 +66,7 @@ pub(crate) async fn reset(
     match core.tasks().until_cancelled(timeout(core.limit(), request)).await {
         Some(Ok(Ok(ResetResponse::Done(by_us)))) => Ok(Duration::from_micros(by_us)),
         Some(Ok(Ok(ResetResponse::HeldBack(peer)))) => {
-            Err(OperateError::Unsuitable(peer, advice::HOLDS_BACK))
+            Err(OperateError::Unsuitable(peer, FeatureLevel::HOLDS_BACK))
         }
         Some(Ok(Ok(ResetResponse::Disconnected(peer)))) => {
             Err(OperateError::Unsuitable(peer, "it is not connected; start or replace it first"))
@@ -93,9 +88,7 @@ pub(crate) async fn continue_from(core: &MemberState, backup: LogTime) -> Result
     let time_us = backup.time_us.max(date_us.saturating_add(backup.ahead_us));
     let is_ahead = time_us.saturating_sub(now_us) > micros(MAX_SLEWED);
 
-    // The time of a member without the feature would stand still.
-    if is_ahead && (backup.ahead_us > 0 || core.formats().levels.check(Feature::GroupTime).is_ok())
-    {
+    if is_ahead {
         reset(core, Some(LogTime { time_us, ..backup })).await?;
     }
     Ok(())
@@ -137,12 +130,6 @@ pub(crate) async fn reset_as_leader(
         None => LogTime { time_us: micros(time), ahead_us: ahead_us.saturating_add(by_us) },
     };
 
-    if next.ahead_us > 0
-        && let Some(refusal) = refusal(core, node).await
-    {
-        return Ok(refusal);
-    }
-
     let control = Control::SetAhead { ahead_us: next.ahead_us };
     node.propose(LogPayload::control(next.time_us, &control)).await?.committed().await?;
 
@@ -151,14 +138,6 @@ pub(crate) async fn reset_as_leader(
         tracing::info!(group = %config.id.fmt_short(), seconds = by_us / 1_000_000, "{} has set its time back", config.title.name);
     }
     Ok(ResetResponse::Done(by_us))
-}
-
-async fn refusal(core: &MemberState, node: &RaftNode) -> Option<ResetResponse> {
-    if let Some(voter) = features::absent_voter(core, node) {
-        return Some(ResetResponse::Disconnected(voter));
-    }
-    let enabled = features::enable(core, node, Feature::TimeReset, SilentMembers::Ignore).await;
-    enabled.err().map(ResetResponse::HeldBack)
 }
 
 pub(crate) async fn request_time_reset(

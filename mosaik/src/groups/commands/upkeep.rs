@@ -4,14 +4,13 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 use super::{
-    features::{self, SilentMembers},
     key_limits::limits_of,
     request_error::GroupRequestError,
     requests::{MemberRequest, encode, leader_response},
 };
 use crate::{
     groups::{
-        compat::{Feature, advice},
+        compat::FeatureLevel,
         consensus::raft::RaftNode,
         member::state::MemberState,
         replica::state::{Control, LogPayload, OperatorMarks, ScrubScope},
@@ -27,7 +26,7 @@ pub(crate) enum UpkeepRequest {
     SetFrozen(bool),
 }
 
-/// The marks after the entry, or a peer that holds the feature back.
+/// The marks after the entry, or a peer for which an older leader holds it back.
 pub(crate) type UpkeepResponse = Result<OperatorMarks, PeerId>;
 
 /// Returns once the entry is committed, also across a change of leader.
@@ -47,17 +46,13 @@ pub(crate) async fn request(
 
     let response = core.tasks().until_cancelled(timeout(3 * core.limit(), attempts)).await;
     let response = response.ok_or(OperateError::GroupTerminated)?.or(Err(OperateError::Timeout))?;
-    response.map_err(|peer| OperateError::Unsuitable(peer, advice::HOLDS_BACK))
+    response.map_err(|peer| OperateError::Unsuitable(peer, FeatureLevel::HOLDS_BACK))
 }
 
 async fn send(
     core: &MemberState,
     request: UpkeepRequest,
 ) -> Result<UpkeepResponse, GroupRequestError> {
-    if let Err(peer) = core.formats().levels.check(Feature::OperatorMarks) {
-        return Ok(Err(peer));
-    }
-
     let node = core.node().ok_or(GroupRequestError::NOT_SERVING)?;
     let leader = node.current_view().leader.ok_or(GroupRequestError::NO_LEADER)?;
     if leader == node.me() {
@@ -93,12 +88,6 @@ pub(super) async fn log_as_leader(
             })
         }
     };
-
-    if let Err(peer) =
-        features::enable(core, node, Feature::OperatorMarks, SilentMembers::Ignore).await
-    {
-        return Ok(Err(peer));
-    }
 
     let upkeep = core.upkeep();
     node.propose_holding(LogPayload::control(core.now_us(), &control), upkeep.proposals.clone())

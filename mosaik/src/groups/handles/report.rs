@@ -25,9 +25,6 @@ use crate::{
     schema::declaration::{Declaration, Declarations},
 };
 
-/// The most peers of a lower feature level that a report names.
-const MAX_HOLDERS: usize = 3;
-
 /// The declaration and the state of a member of a group or collection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -204,7 +201,6 @@ fn declare(core: &MemberState, declarations: &mut Declarations) -> Declaration {
         .option("schema", agreed.schema.fmt_short())
         .options("frozen", upkeep.is_frozen().then_some("by a final backup"))
         .options("unscrubbed", ScrubProgress::of(core).error)
-        .options("held_back_by", core.formats().levels.holders().into_iter().take(MAX_HOLDERS))
         .option("max_voters", config.max_voters)
         .option("snapshot_every", config.snapshot_every())
 }

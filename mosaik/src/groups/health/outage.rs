@@ -98,8 +98,7 @@ impl Outage {
             ),
             Self::NotAdmitted { by } => format!(
                 "{name} is full: {} has not admitted this node, which waits until another leaves. \
-                 The limit is {MAX_MEMBERS} {noun} and {MAX_OBSERVERS} nodes that only read, or \
-                 {MAX_MEMBERS} in all at a member that runs an earlier release",
+                 The limit is {MAX_MEMBERS} {noun} and {MAX_OBSERVERS} nodes that only read",
                 by.fmt_short()
             ),
         }

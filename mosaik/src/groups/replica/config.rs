@@ -53,7 +53,7 @@ pub struct GroupConfig {
     pub(crate) inherited_validators: Vec<Arc<dyn TicketValidator>>,
     pub(crate) client_tickets: ClientTickets,
     pub(crate) preference: LeadershipPreference,
-    /// The fingerprint of the commands and responses, which a release without formats compares.
+    /// The fingerprint of the commands and responses.
     pub(crate) schema: UniqueId,
     pub(crate) formats: Arc<DeclaredFormats>,
     pub(crate) upgrade: Upgrade,

@@ -191,7 +191,6 @@ impl Availability<'_> {
 
     /// Returns the reason why this member is not online; `None` if it waits for its migration.
     fn offline_reason(&self, outage: Option<String>) -> Option<Unready> {
-        let config = self.cx.config();
         let name = self.cx.name();
         if self.active.is_some_and(|active| active.view().is_stalled) {
             return Some(Unready::Waiting(format!(
@@ -209,17 +208,9 @@ impl Availability<'_> {
         if (!has_leader || is_twin)
             && let Some(refusal) = refusals.describe(candidates)
         {
-            // A writer with an empty disk has nothing to migrate.
-            let is_member = self.active.is_some() && !is_twin;
-            if (is_member || self.cx.core.is_observer())
-                && refusals.are_migrated(candidates, config)
-            {
-                return None;
-            }
-
             let refusal = format!("{name} {refusal}");
             // A member that has merely lost its quorum or its writers fits its group.
-            let fits = is_member || !is_twin && self.was_member;
+            let fits = !is_twin && (self.active.is_some() || self.was_member);
             return Some(if fits { Unready::Waiting(refusal) } else { Unready::Refused(refusal) });
         }
 

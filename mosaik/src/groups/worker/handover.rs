@@ -18,7 +18,6 @@ use crate::{
             applier::ReplicaApplier,
             requests::{MemberRequest, decode, decode_response, encode},
         },
-        compat::Feature,
         consensus::{
             bonds::BondHandle,
             formation::{DiscardReason, HandoverOutcome, Input},
@@ -325,12 +324,8 @@ impl RetainedState {
             leader.request(request, limit).await
         };
 
-        let history = match leader.level().has(Feature::RecalledSessions) {
-            true => {
-                MemberRequest::HistoryFor(state.history().summary(state.applied().index()).into())
-            }
-            false => MemberRequest::History,
-        };
+        let history =
+            MemberRequest::HistoryFor(state.history().summary(state.applied().index()).into());
         let theirs: HistorySummary =
             decode(&request(history).await?).ok_or(HandoverError::BadResponse)?;
 
@@ -362,8 +357,7 @@ impl RetainedState {
         if let Some(last @ 1..) = rebuild_end {
             let batches = attempt.batches.range(..=last).map(|(batch, _)| batch.clone());
             let batches = Vec::from_iter(batches);
-            let is_staged = leader.level().has(Feature::StagedRebuilds)
-                && stage_rebuild(batches, generation, request).await?;
+            let is_staged = stage_rebuild(batches, generation, request).await?;
 
             let config = core.config();
             tracing::warn!(group = %config.id.fmt_short(), "{} merges a large state in several steps; if it splits again before the last, check for duplicates", config.title.name);

@@ -137,11 +137,6 @@ impl KnownPeers {
         self.results.get(peer).copied().filter(|claim| claim.has_started)
     }
 
-    /// Returns true if one of these peers may lead.
-    pub(super) fn has_writer_among(&self, peers: &[PeerId]) -> bool {
-        peers.iter().filter_map(|peer| self.statuses.get(peer)).any(|status| !status.observer)
-    }
-
     pub(super) fn refusals(&self) -> &PeerRefusals {
         &self.refusals
     }

@@ -9,8 +9,7 @@ use crate::{
             bonds::Mismatch,
             formation::{FormationStatus, QuorumStatus, Stage, Veto},
         },
-        replica::config::GroupConfig,
-        types::{config::Storage, ids::IncarnationId},
+        types::ids::IncarnationId,
     },
     id::PeerId,
 };
@@ -116,25 +115,6 @@ impl PeerRefusals {
         self.of_writers(candidates)
             .any(|(_, refusal)| refusal.is_early && refusal.status.as_ref().is_some_and(is_older))
     }
-
-    /// Returns true if there are refusals, and all are of versions whose stored state this program
-    /// can migrate. Only a release without formats refuses those; a member in memory cannot get its state.
-    pub(super) fn are_migrated(&self, candidates: &BTreeSet<PeerId>, config: &GroupConfig) -> bool {
-        let mut refusals = self.of_writers(candidates).peekable();
-        config.storage == Storage::Disk
-            && refusals.peek().is_some()
-            && refusals.all(|(_, refusal)| is_of_earlier_version(&refusal.mismatch, config))
-    }
-}
-
-/// Returns true if the peer differs in its version, and this program declares that as an earlier one.
-fn is_of_earlier_version(mismatch: &Mismatch, config: &GroupConfig) -> bool {
-    mismatch.field == Mismatch::VERSION
-        && config
-            .formats
-            .earlier
-            .iter()
-            .any(|earlier| earlier.format.version().to_string() == mismatch.theirs)
 }
 
 #[cfg(test)]

@@ -14,7 +14,6 @@ use super::{
 use crate::{
     groups::{
         GroupCaller, Storage,
-        compat::Feature,
         consensus::{formation::FormationStatus, raft::RaftNode},
         replica::{
             format::{
@@ -26,7 +25,6 @@ use crate::{
         types::{error::Error, ids::IncarnationId, index::Term},
     },
     id::PeerId,
-    transport::CloseReason,
 };
 
 /// The pause before a leader repeats a step towards the switch that has had no effect.
@@ -76,18 +74,7 @@ impl Upgrades {
         }
         self.next_trial.take_if(|at| *at <= Instant::now());
 
-        let formats = cx.core.formats();
-        let required = formats.levels.required();
-        for member in cx.core.bonds().borrow().iter() {
-            let level = member.bond.level();
-            if level < required || !level.has(Feature::Services) && formats.has_evolved() {
-                // The next handshake refuses it, and says why.
-                member.bond.close(CloseReason::Cancelled);
-            }
-        }
-        cx.core.queue().set_refuses_keys(formats.levels.check(Feature::Services).is_err());
-
-        let claim = formats.claim();
+        let claim = cx.core.formats().claim();
         self.published.replace(claim) != Some(claim)
     }
 

@@ -40,10 +40,7 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     let tolerated =
         least.map(|count| format!("failures that each online group tolerates: at least {count}"));
 
-    let all = all
-        .chain(checks.upgrades())
-        .chain(checks.levels())
-        .chain(tolerated.map(|text| Finding::ok("quorum", text)));
+    let all = all.chain(checks.upgrades()).chain(tolerated.map(|text| Finding::ok("quorum", text)));
     all.chain(super::roles::check(&checks.overview.roles))
         .chain(super::pipelines::check(observer, &checks.overview.pipelines))
         .chain(super::time::check(observer, survey))
@@ -71,7 +68,6 @@ pub fn health(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         .chain(super::pipelines::check(observer, &checks.overview.pipelines))
         .chain(skew)
         .chain(checks.upgrades())
-        .chain(checks.levels())
         .chain(super::time::check(observer, survey))
         .chain(super::size::check(&checks.overview.groups))
         .chain(super::services::check(&checks.overview.groups))
@@ -472,35 +468,6 @@ impl SettingsCheck<'_> {
             }
         }
         findings
-    }
-
-    /// Notes each node whose feature level is below that of a member of its groups.
-    fn levels(&self) -> impl Iterator<Item = Finding> {
-        let mut holders = BTreeMap::<PeerId, BTreeSet<String>>::new();
-        for group in &self.overview.groups {
-            let lists = group.members.iter().filter_map(|member| {
-                select::report(self.survey, &member.peer, group)?
-                    .declaration
-                    .options
-                    .get("held_back_by")
-            });
-            for peer in lists.flat_map(|list| list.split(", ")).flat_map(str::parse) {
-                holders.entry(peer).or_default().insert(select::name(&group.id, &group.name));
-            }
-        }
-
-        holders.into_iter().map(|(peer, groups)| {
-            let groups = match groups.first() {
-                Some(only) if groups.len() == 1 => only.clone(),
-                _ => format!("{} groups", groups.len()),
-            };
-            let text =
-                format!("{} holds back the feature level of {groups}", self.observer.title(&peer));
-            Finding {
-                advice: Some("upgrade mosaik there".into()),
-                ..Finding::note("upgrade", text)
-            }
-        })
     }
 
     /// Notes each group that waits for its switch.

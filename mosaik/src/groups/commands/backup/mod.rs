@@ -17,15 +17,9 @@ use self::{
     file::{BackupContent, BackupFile, check_size},
     verify::verify_state,
 };
-use super::{
-    features::{self, SilentMembers},
-    proposer::log_backup_part,
-    reads::catch_up_with_log,
-    time_reset::continue_from,
-};
+use super::{proposer::log_backup_part, reads::catch_up_with_log, time_reset::continue_from};
 use crate::groups::{
     Consistency, GroupCaller, GroupConfig, Index, MemberState, OperateError,
-    compat::Feature,
     consensus::raft::{RaftNode, transmission_limit},
     member::upkeep::awaits_restore,
     replica::{
@@ -263,18 +257,6 @@ async fn replicate(
 ) -> Result<(), BackupError> {
     if !core.origin().is_new() {
         return Err(BackupError::NotNew);
-    }
-
-    if backup.has_hashed_keys()
-        && let Err(peer) =
-            features::enable(core, node, Feature::HashedKeys, SilentMembers::HoldBack).await
-    {
-        let advice =
-            "the backup's keys of `once` need this release of mosaik on all members and readers";
-        return Err(BackupError::State(format!("{advice}; upgrade or start {}", peer.fmt_short())));
-    }
-    if backup.has_services() {
-        core.formats().use_services().map_err(|error| BackupError::State(error.to_string()))?;
     }
 
     continue_from(core, time).await.map_err(|error| match error {

@@ -22,7 +22,7 @@ use super::{
     traffic::Traffic,
 };
 use crate::{
-    groups::{compat::FeatureLevel, consensus::raft::WireError, types::ids::MemberId},
+    groups::{consensus::raft::WireError, types::ids::MemberId},
     id::{PeerId, UniqueId},
     transport::{CloseReason, Link},
     util::sync::Mutex,
@@ -110,10 +110,6 @@ impl BondHandle {
         self.state.peer()
     }
 
-    pub(crate) fn level(&self) -> FeatureLevel {
-        self.state.level
-    }
-
     pub(crate) fn is_observer(&self) -> bool {
         self.observer
     }
@@ -123,7 +119,7 @@ impl BondHandle {
         &self.status
     }
 
-    /// Returns the last reading of the peer's clock; `None` for an older node.
+    /// Returns the last reading of the peer's clock.
     pub(crate) fn clock(&self) -> Option<ClockReading> {
         *self.state.shared.clock.lock()
     }
@@ -170,7 +166,6 @@ pub(super) struct BondState {
     pub(super) shared: Arc<SharedPeerState>,
     pub(super) traffic: Arc<Traffic>,
     pub(super) opener: PeerId,
-    pub(super) level: FeatureLevel,
     /// The number by which the peer names this bond in requests and heartbeats.
     pub(super) _number: BondNumber,
     pub(super) their_number: u64,

@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     groups::{
-        compat::{Feature, FeatureLevel, advice},
+        compat::FeatureLevel,
         replica::format::{Format, FormatClaim, FormatRefusal, MAX_FORMAT_BYTES, MemberFormats},
         types::ids::MemberId,
     },
@@ -84,11 +84,6 @@ impl LocalBondHello {
         let me = group.me();
         let number = group.number(link.peer());
         let log_slot = link.reserve_log();
-        let mut agreement = group.agreement.clone();
-        if group.formats.as_ref().is_some_and(|formats| formats.has_evolved()) {
-            // Makes a release without formats refuse the bond, even if it has this node's types.
-            agreement.schema = agreement.schema.derive("evolved");
-        }
 
         let uses_previous_key = group.keyring.previous() == Some(key);
         let hello = Hello {
@@ -100,7 +95,7 @@ impl LocalBondHello {
             newer_key: if uses_previous_key { group.keyring.fingerprint(&group.id) } else { None },
             session: me.session,
             observer: me.observer,
-            agreement,
+            agreement: group.agreement.clone(),
             number: number.get(),
             log_slot: log_slot.id(),
             status: me.status.to_vec(),
@@ -134,7 +129,6 @@ impl LocalBondHello {
             shared: self.peer,
             traffic: self.traffic,
             opener,
-            level: theirs.level(),
             _number: self.number,
             their_number: theirs.number,
             their_log_slot: theirs.log_slot,
@@ -161,16 +155,6 @@ async fn check_tickets(group: &BondGroup, link: &Link) -> Option<bool> {
 /// An older protocol frames its messages differently, so the version is taken from the hello.
 fn has_older_protocol(link: &Link) -> bool {
     link.version() < u32::from(VERSION)
-}
-
-/// Refuses a peer that cannot follow the log.
-fn level_mismatch(group: &BondGroup, theirs: &Hello) -> Option<Mismatch> {
-    (theirs.level() < group.formats.as_ref()?.levels.required()).then(|| Mismatch {
-        field: Mismatch::PROTOCOL,
-        ours: "this release".into(),
-        theirs: "an earlier release".into(),
-        detail: Some(advice::LACKS_LEVEL.into()),
-    })
 }
 
 /// Replaces the control characters of a verdict on a format, and cuts it to [`VERDICT_CHARS`].
@@ -382,7 +366,7 @@ impl BondHandshake {
         }
 
         let mismatch = Box::pin(self.find_mismatch(group, side, ours, theirs)).await?;
-        if let Some(mismatch) = mismatch.or_else(|| level_mismatch(group, theirs)) {
+        if let Some(mismatch) = mismatch {
             group.differs(self.link.peer(), mismatch, Some(theirs.status.clone().into())).await;
             return Err(CloseReason::GroupMismatch);
         }
@@ -409,9 +393,14 @@ impl BondHandshake {
         ours: &Hello,
         theirs: &Hello,
     ) -> Result<Option<Mismatch>, CloseReason> {
+        if theirs.level.is_none() {
+            let (ours, theirs) = (FeatureLevel::ANNOUNCED.into(), "an earlier one".into());
+            return Ok(Some(Mismatch { field: Mismatch::PROTOCOL, ours, theirs, detail: None }));
+        }
+
         let mut mismatch = ours.differs_from(theirs);
         let is_unexplained = mismatch.as_ref().is_some_and(|found| found.field == Mismatch::SCHEMA);
-        let has_other_sets = theirs.sets.is_some() && theirs.sets != ours.sets;
+        let has_other_sets = theirs.sets != ours.sets;
 
         if let (Some(formats), Some(ours), Some(theirs)) =
             (&group.formats, ours.formats, theirs.formats)
@@ -436,17 +425,6 @@ impl BondHandshake {
             if let Ok(theirs) = self.exchange(side, &types).await {
                 mismatch.explain(&types, &theirs);
             }
-        }
-
-        if mismatch.is_of_format()
-            && ours.formats.is_some()
-            && !theirs.level().has(Feature::Services)
-        {
-            let advice = advice::LACKS_SERVICES;
-            mismatch.detail = Some(match mismatch.detail {
-                Some(detail) => format!("{detail}; {advice}"),
-                None => advice.into(),
-            });
         }
         Ok(Some(mismatch))
     }

@@ -240,16 +240,16 @@ pub(super) struct Hello {
     pub(super) status: Vec<u8>,
     /// The sender's knowledge of the receiver's disk.
     pub(super) testimony: Option<Testimony>,
-    /// `None` from a release without formats.
+    /// This and the further fields may be missing from the hello of a release that is refused.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) formats: Option<FormatClaim>,
-    /// The `sets_digest` of its own format; `None` from an older node.
+    /// The `sets_digest` of its own format.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) sets: Option<UniqueId>,
-    /// The sender's clock, in milliseconds since 1970; `None` from an older node.
+    /// The sender's clock, in milliseconds since 1970.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) clock_ms: Option<u64>,
-    /// The validators that the receiver may require or lack; `None` from a release whose settings must be equal.
+    /// The validators that the receiver may require or lack.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) dry_runs: Option<Vec<String>>,
     #[serde(deserialize_with = "crate::schema::or_default")]
@@ -260,10 +260,6 @@ pub(super) struct Hello {
 }
 
 impl Hello {
-    pub(super) fn level(&self) -> FeatureLevel {
-        FeatureLevel::of_member(self.level, self.formats.is_some(), self.clock_ms.is_some())
-    }
-
     /// Returns the first difference that a rollout may not have. Both sides come to the same result.
     pub(super) fn differs_from(&self, theirs: &Self) -> Option<Mismatch> {
         let mut agreements = [self.agreement.clone(), theirs.agreement.clone()];

@@ -144,9 +144,7 @@ impl<M: StateMachine> Group<M> {
     /// itself. Leases and keys keep their remaining time. Call it on any member, once the clocks are right.
     ///
     /// # Errors
-    /// [`OperateError::Unsuitable`] names a node whose release lacks this, or a voter that is not
-    /// connected. [`OperateError::Timeout`] if no
-    /// leader has confirmed it within `forward_timeout`; repeating it is safe.
+    /// [`OperateError::Timeout`] if no leader has confirmed it within `forward_timeout`; repeating it is safe.
     /// [`OperateError::GroupTerminated`] if the group has ended on this node.
     pub async fn reset_time(&self) -> Result<Duration, OperateError> {
         time_reset::reset(self.core(), None).await
@@ -157,8 +155,7 @@ impl<M: StateMachine> Group<M> {
     /// so. Call it on any member that is no observer. Dropping the future may not cancel it.
     ///
     /// # Errors
-    /// [`OperateError::Unsuitable`] names a node whose release lacks this, and [`OperateError::Split`] a
-    /// lost member. [`OperateError::Timeout`] if the
+    /// [`OperateError::Split`] names a lost member. [`OperateError::Timeout`] if the
     /// group has no leader; repeating it is safe. [`OperateError::GroupTerminated`] if the group has ended
     /// on this node.
     pub async fn scrub(&self, responses: KeptResponses) -> Result<ScrubReport, OperateError> {

@@ -50,13 +50,6 @@ impl EncodedCall {
         }
     }
 
-    pub(super) fn has_key(&self) -> bool {
-        match self {
-            Self::Traced(traced) => traced.0.has_key(),
-            call => matches!(call, Self::Keyed(_)),
-        }
-    }
-
     /// Converts the call to the agreed format. The error names what that lacks.
     pub(super) fn translate(&self, down: &Translation) -> Result<Self, Box<str>> {
         match self {

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::call::{CallOutcome, EncodedCall};
-use crate::groups::replica::format::{SERVICES, Translation};
+use crate::groups::replica::format::Translation;
 
 /// The format in which calls are sent.
 #[derive(Debug, Default)]
@@ -13,16 +13,11 @@ pub(super) struct CallFormat {
     pub(super) down: Option<Translation>,
     /// For a client: the way back, by which a write that would erase a newer field is found.
     pub(super) up: Option<Translation>,
-    /// True while a member without services is bonded, which cannot read a key.
-    pub(super) refuses_keys: bool,
 }
 
 impl CallFormat {
     /// Returns the outcome of a call that cannot be sent.
     pub(super) fn refusal(&self, call: &EncodedCall) -> Option<CallOutcome> {
-        if self.refuses_keys && call.has_key() {
-            return Some(CallOutcome::NotYet(SERVICES.into()));
-        }
         if let Some(down) = &self.down
             && let Err(lacking) = call.translate(down)
         {

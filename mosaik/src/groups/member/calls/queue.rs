@@ -290,10 +290,6 @@ impl Queue {
         self.link.lock().on_response(batch.run.bytes().len(), time, limit);
     }
 
-    pub(crate) fn set_refuses_keys(&self, refuses: bool) {
-        self.calls.lock().set_refuses_keys(refuses);
-    }
-
     pub(crate) fn rewind(&self) {
         self.calls.lock().rewind();
         self.wake.notify_one();

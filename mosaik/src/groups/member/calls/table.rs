@@ -301,10 +301,6 @@ impl<W> CallTable<W> {
         self.window = calls;
     }
 
-    pub(crate) fn set_refuses_keys(&mut self, refuses: bool) {
-        self.format.refuses_keys = refuses;
-    }
-
     /// Returns the commands of an outstanding call, in this node's own format.
     fn commands(&self, number: u64) -> Option<&[Bytes]> {
         Some(self.sent[self.position(number)?].call.commands())

@@ -64,8 +64,6 @@ pub(crate) struct Confirmation {
     /// The commands after the first index, up to the second, that were acknowledged from another run of
     /// this build: an earlier leader's, or that before a rebuild. The next checkpoint tests them.
     pub(crate) repeated: Option<(Index, Index)>,
-    /// True beside an older member, which may lead without naming its build.
-    pub(crate) is_suspended: bool,
     pub(crate) has_unsuitable_digest: bool,
     /// True from a start after an orderly stop until the member may have answered a command.
     pub(crate) has_stopped_in_order: bool,
@@ -89,7 +87,7 @@ impl Confirmation {
     }
 
     pub(crate) fn unconfirmed(&self) -> Option<UnconfirmedRange> {
-        if self.is_suspended { None } else { self.provenance.unconfirmed }
+        self.provenance.unconfirmed
     }
 
     pub(crate) fn differs_at(&self) -> Option<Index> {
@@ -120,7 +118,7 @@ impl Confirmation {
     }
 
     pub(crate) fn runs_leading_build(&self) -> bool {
-        self.is_suspended || self.build.runs(self.leading())
+        self.build.runs(self.leading())
     }
 
     /// Returns true if the state is the acknowledged one, and stays so with further commands.

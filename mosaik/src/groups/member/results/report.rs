@@ -1,12 +1,11 @@
 //! What operators see of a member's results.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::confirmation::Confirmation;
-use crate::{groups::types::index::Index, id::PeerId};
 
 /// A difference counts as repeated if it follows a load within this time. It is also the longest pause
 /// between two loads.
@@ -53,8 +52,6 @@ pub(crate) struct Findings {
     pub(crate) first: Option<String>,
     /// Describes a use of new types before the switch, until that.
     pub(crate) excess: Option<String>,
-    /// Beside an older node: the peers whose states have differed at their last checkpoint.
-    pub(crate) differing: BTreeMap<PeerId, Index>,
     pub(crate) recomputed: Option<(u64, u64)>,
     loads: u64,
     loaded_at: Option<Instant>,
@@ -92,10 +89,7 @@ impl Findings {
             build: build.into(),
             is_confirmed: state.is_confirmed(),
             is_other_build: !state.runs_leading_build(),
-            differs_at: state
-                .differs_at()
-                .or(self.differing.values().min().copied())
-                .map(|index| index.0),
+            differs_at: state.differs_at().map(|index| index.0),
             loads: self.loads,
             recomputed: self.recomputed,
             is_closed,
@@ -121,17 +115,9 @@ impl Findings {
                 self.streak
             ));
         }
-        if let Some(index) = differs_at {
-            return Some(format!(
-                "differs from the agreed state after command {index}, and loads it; {NOT_DETERMINISTIC}"
-            ));
-        }
-
-        let (peer, index) = self.differing.first_key_value()?;
+        let index = differs_at?;
         Some(format!(
-            "differs from {} after command {index}; it is cured once no member runs an earlier \
-             release of mosaik",
-            peer.fmt_short()
+            "differs from the agreed state after command {index}, and loads it; {NOT_DETERMINISTIC}"
         ))
     }
 }

@@ -29,9 +29,6 @@ impl MemberWriter {
 
     /// Publishes the current bonds. A peer's record is kept as long as its bond lasts.
     pub(crate) fn set_bonds(&self, bonds: Vec<BondHandle>) {
-        let levels = bonds.iter().map(|bond| (bond.level(), bond.peer()));
-        self.member().formats().levels.set_members(levels);
-
         let catalog = self.0.discovery().catalog();
         let before = self.0.bonds.borrow().clone();
         let kept_record = |bond: &BondHandle| {

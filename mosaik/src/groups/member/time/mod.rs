@@ -174,7 +174,6 @@ impl GroupClock {
         let own = core.discovery().date().timestamp_micros();
         let own = Duration::from_micros(u64::try_from(own).unwrap_or(0));
 
-        // An older member gives no readings, and counts as agreeing with this one.
         let readings =
             writers().map(|bond| (bond.peer(), bond.clock())).chain([(core.local(), None)]);
         let known = readings.map(|(peer, reading)| MemberClock {

@@ -4,22 +4,11 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-use super::{
-    DeclaredFormats, Format, FormatBinding, FormatId, FormatRefusal, HoldReason, UpgradeHold,
-};
-use crate::{
-    groups::{
-        compat::{Feature, PeerLevels},
-        types::config::Upgrade,
-    },
-    util::sync::Mutex,
-};
+use super::{DeclaredFormats, Format, FormatBinding, FormatId, FormatRefusal, UpgradeHold};
+use crate::{groups::types::config::Upgrade, util::sync::Mutex};
 
 /// The most formats of peers that are kept. Beyond it one is forgotten, and sent again when needed.
 const MAX_KNOWN: usize = 32;
-
-/// The [`NotYet::needs`] of a call that a member of an earlier release holds back.
-pub(crate) const SERVICES: &str = "a release of mosaik with clients and `once`";
 
 /// The formats of a member, as it announces them in its handshake and its status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -103,7 +92,6 @@ impl std::error::Error for NotYet {}
 #[derive(Debug)]
 pub(crate) struct MemberFormats {
     pub(crate) declared: Arc<DeclaredFormats>,
-    pub(crate) levels: PeerLevels,
     own: FormatId,
     upgrade: Upgrade,
     state: Mutex<MemberFormatsState>,
@@ -123,13 +111,7 @@ struct MemberFormatsState {
 
 impl MemberFormats {
     pub(crate) fn new(declared: Arc<DeclaredFormats>, upgrade: Upgrade) -> Self {
-        Self {
-            own: declared.own.id(),
-            declared,
-            levels: PeerLevels::default(),
-            upgrade,
-            state: Mutex::default(),
-        }
+        Self { own: declared.own.id(), declared, upgrade, state: Mutex::default() }
     }
 
     pub(crate) fn claim(&self) -> FormatClaim {
@@ -162,18 +144,6 @@ impl MemberFormats {
     /// Records that the member has a log that begins in this format.
     pub(crate) fn begin_log(&self, base: Arc<Format>, binding: FormatBinding, generation: u8) {
         self.set_log(Some(LogFormats { base, binding: Arc::new(binding), generation }));
-    }
-
-    /// Returns true unless the log is one that a release without formats can share.
-    pub(crate) fn has_evolved(&self) -> bool {
-        let MemberFormatsState { log, .. } = &*self.state.lock();
-        self.levels.required().has(Feature::Services)
-            || log.as_ref().is_some_and(|(log, _)| log.generation > 0 || log.binding.up.is_some())
-    }
-
-    /// At a serving member: allows an entry for a client, a key or a timer, unless a member lacks those.
-    pub(crate) fn use_services(&self) -> Result<(), NotYet> {
-        self.levels.try_require(Feature::Services).map_err(|_| self.not_yet(SERVICES.into()))
     }
 
     pub(crate) fn is_upgraded(&self) -> bool {
@@ -237,13 +207,7 @@ impl MemberFormats {
     }
 
     pub(crate) fn not_yet(&self, needs: Box<str>) -> NotYet {
-        let mut holds = self.holds();
-        for peer in self.levels.lacking(Feature::Services) {
-            if holds.iter().all(|hold| hold.peer != peer) {
-                holds.push(UpgradeHold { peer, reason: HoldReason::EarlierRelease });
-            }
-        }
-        NotYet { needs: needs.into(), holds }
+        NotYet { needs: needs.into(), holds: self.holds() }
     }
 
     pub(crate) fn status(&self) -> Option<UpgradeStatus> {

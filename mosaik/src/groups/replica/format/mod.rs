@@ -12,7 +12,7 @@ mod values;
 
 pub(crate) use declared::{DeclaredFormats, FormatBinding, FormatRefusal};
 pub(crate) use description::{Format, FormatId, FormatPart, MAX_FORMAT_BYTES};
-pub(crate) use member::{FormatClaim, LogFormats, MemberFormats, SERVICES};
+pub(crate) use member::{FormatClaim, LogFormats, MemberFormats};
 pub use member::{NotYet, UpgradeStatus};
 pub use switch::{HoldReason, UpgradeHold};
 pub(crate) use switch::{SwitchDecision, SwitchView};

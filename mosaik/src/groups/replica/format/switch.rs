@@ -35,7 +35,7 @@ pub enum HoldReason {
     LostMembers,
     /// Its migration or `on_upgrade` has failed on a copy of a state in memory.
     MigrationFails,
-    /// It runs a release of mosaik without [clients and `once`](crate::guide::services).
+    /// Never reported, since such a member is refused.
     EarlierRelease,
 }
 

@@ -64,7 +64,7 @@ impl ReplayBatch {
         self.unconfirmed.get(&call.session).is_none_or(|first| call.sequence < *first)
     }
 
-    /// Set by a leader whose members all have that feature.
+    /// Set by the leader. A stored log may have batches without it.
     pub(crate) fn set_distinct_jobs(&mut self) {
         self.compared.insert(DISTINCT_JOBS, 0);
     }

@@ -71,10 +71,6 @@ impl StartState {
         Self { digest: Digest::hash(&bytes), bytes, version, indices, generation, has_services }
     }
 
-    pub(crate) fn has_services(&self) -> bool {
-        self.has_services
-    }
-
     pub(crate) fn has_hashed_keys(&self) -> bool {
         self.has_services && self.bytes.starts_with(HAS_HASHED_KEYS)
     }

@@ -3,10 +3,7 @@
 use std::{
     collections::BTreeSet,
     fmt::Debug,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering::Relaxed},
-    },
+    sync::{Arc, atomic::Ordering::Relaxed},
     time::Duration,
 };
 
@@ -54,7 +51,7 @@ pub(crate) enum ClientError {
         "refuses this client; check its key and its tickets, and its rotated keys if the members have some"
     )]
     Refused,
-    #[error("has members of an earlier release, which serves no clients; upgrade mosaik there")]
+    #[error("has a member that stops, starts, or lacks what this client calls")]
     NotServed,
     #[error("is announced by a peer that lacks its key")]
     Unproved,
@@ -310,27 +307,6 @@ impl ClientConnection {
     /// Searches for a member that can answer reads.
     async fn search_readable(&self, skipped: Vec<PeerId>) -> Result<MemberContact, ClientError> {
         self.search(skipped, |member| member.status.can_read).await
-    }
-
-    /// Like [`Self::call`], but returns the default instead of searching all members for the function.
-    pub(super) async fn call_or_default<Req: Sent + Clone, Res: Sent + Default>(
-        &self,
-        caller: &PeerCaller<Req, Res, ()>,
-        request: &Req,
-        limit: Duration,
-    ) -> Result<Res, ReadError> {
-        // A member that stops or starts lacks it too, but does not greet again.
-        let was_missing = &AtomicBool::new(false);
-        let attempt = |member: Arc<MemberContact>, limit| async move {
-            match caller.call(member.peer, request.clone(), limit).await.map_err(ClientError::from)
-            {
-                Err(ClientError::NotServed) if was_missing.swap(true, Relaxed) => {
-                    Ok(Res::default())
-                }
-                response => response,
-            }
-        };
-        self.read(limit, attempt).await
     }
 
     /// Calls a function that the members serve, at any that can answer. See [`Self::read`].

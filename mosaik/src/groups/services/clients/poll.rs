@@ -96,23 +96,6 @@ impl<Req: Clone + Send + Sync + 'static, Res: Send + 'static> Poller<Req, Res> {
         })
     }
 
-    /// Like [`Self::remote`], with the default as the response of a member that lacks the function.
-    pub(crate) fn remote_or_default(client: Arc<ClientHandle>, function: &str) -> Self
-    where
-        Req: Sent,
-        Res: Sent + Default,
-    {
-        let connection = client.connection.clone();
-        let caller = Arc::new(connection.caller(function));
-        let limit = poll_limit(&connection.core);
-
-        Self::new(connection.core.clone(), client, move |request| {
-            let connection = connection.clone();
-            let caller = caller.clone();
-            async move { connection.call_or_default(&caller, &request, limit).await }.boxed()
-        })
-    }
-
     /// Waits for as long as the group is offline. Returns `None` if it has ended on this node.
     pub(crate) async fn poll(&self, request: Req) -> Option<Result<Res, ReadError>> {
         self.core.tasks().until_cancelled((self.poll)(request)).await

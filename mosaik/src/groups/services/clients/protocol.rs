@@ -53,7 +53,6 @@ pub(crate) struct ClientGreeting {
     /// The proof of a newer key, if the client has two.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(crate) newer_proof: Option<KeyProof>,
-    /// A client reads no log, and so holds no feature back.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(crate) level: Option<FeatureLevel>,
 }
@@ -93,7 +92,7 @@ pub(crate) enum ClientRequest {
     Read { format: FormatId, command: Bytes },
     /// From an unconfirmed member to the leader.
     Recall(RecallRequest),
-    /// To a follower: checks that it reaches the leader of this term. One without forwarding refuses it.
+    /// To a follower: checks that it reaches the leader of this term.
     Probe { term: Term },
     /// To a follower: passes an encoded `Open` or `Run` on to the leader.
     Forward(Bytes),
@@ -163,17 +162,17 @@ pub(crate) enum ClientResponse {
     Stale,
     /// The request may have been logged.
     Interrupted,
-    /// Members without services keep the session from being opened.
+    /// Not sent. It keeps the positions of the further variants.
     NotYet(Vec<UpgradeHold>),
     Opened,
     /// The index of the last applied command, and each outcome with the format of its response.
     Outcomes(Index, Vec<(ApplyOutcome, Option<FormatId>)>),
-    /// The response of a read; an older member sends `None` in place of `Refused`.
+    /// The response of a read, which is never `None`.
     Read(Option<Bytes>),
     Recalled(Vec<ApplyOutcome>),
     /// The follower has reached the leader.
     Reached,
-    /// Nothing was logged. An older client takes this for a malformed response.
+    /// Nothing was logged.
     Refused(RequestRefusal),
     /// The results of the first reads of a batch. A read that is sent alone always has one.
     Reads(

@@ -15,7 +15,6 @@ use crate::{
     groups::{
         MemberState, RequestRefusal,
         commands::{applier::ReplicaApplier, request_error::GroupRequestError},
-        compat::Feature,
         consensus::raft::transmission_limit,
         member::{caller::LeaderStatus, calls::SLOW_COMMIT},
         replica::{encoding::session_id::SessionId, state::ApplyOutcome},
@@ -97,7 +96,7 @@ pub(super) async fn probe(core: &MemberState, term: Term) -> Option<ClientRespon
     let node = core.node()?;
     let mut seen = core.leader_status().subscribe();
     let leader = node.current_view().leader?;
-    core.bond_with(&leader).filter(|bond| bond.level().has(Feature::Forwarding))?;
+    core.bond_with(&leader)?;
 
     // A new caller does not know the members yet, and would fail the first request that follows.
     let id = function_id(&core.config().id, CALLS);

@@ -19,9 +19,9 @@ use crate::{
         CallOutcome, GroupCaller, GroupKey,
         commands::proposer::expire_calls,
         consensus::raft::transmission_limit,
-        member::calls::{Batch, BatchSender, SLOW_COMMIT, select_outcomes, send_batches},
+        member::calls::{Batch, BatchSender, SLOW_COMMIT, send_batches},
         replica::{
-            format::{FormatId, ResponseTranslation, SERVICES},
+            format::{FormatId, ResponseTranslation},
             state::{ApplyOutcome, ApplyOutcomeKind, MAX_RESPONSES},
         },
         types::{ids::IncarnationId, index::Index},
@@ -279,17 +279,9 @@ impl ClientSender {
         let response = response?;
         self.contacted_at = Some(Instant::now());
 
-        match response {
-            ClientResponse::Opened => {
-                self.session = Some((incarnation, nonce));
-                core.queue().open(session_id(&core.local(), nonce));
-            }
-            ClientResponse::NotYet(holds) => {
-                core.formats().set_holds(holds);
-                self.refuse_all(&CallOutcome::NotYet(SERVICES.into()));
-            }
-            _ => return Err(ClientError::Offline),
-        }
+        let ClientResponse::Opened = response else { return Err(ClientError::Offline) };
+        self.session = Some((incarnation, nonce));
+        core.queue().open(session_id(&core.local(), nonce));
         self.connection.health.on_success();
         Ok(())
     }
@@ -305,8 +297,6 @@ impl ClientSender {
         let queue = self.connection.core.queue().clone();
 
         let calls = batch.first..batch.first + batch.calls;
-        // An older leader adds those of the other requests under way.
-        let outcomes = select_outcomes(outcomes, &calls);
         let final_outcome =
             outcomes.last().map(|(outcome, _)| (outcome.sequence, outcome.kind.clone()));
 
@@ -452,7 +442,7 @@ impl<'a> BatchSender for SessionSender<'a> {
             ClientResponse::Outcomes(last, outcomes) => client
                 .on_outcomes(batch, last, outcomes, earlier_doubt)
                 .inspect(|_| client.connection.health.on_success()),
-            ClientResponse::Stale | ClientResponse::NotYet(_) => {
+            ClientResponse::Stale => {
                 client.in_doubt_below = earlier_doubt;
                 Err(ClientError::Offline)
             }

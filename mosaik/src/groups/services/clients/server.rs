@@ -397,9 +397,6 @@ async fn log_request(
     run: Option<Bytes>,
 ) -> Result<ClientResponse, GroupRequestError> {
     let Some(node) = leading_node(core, incarnation) else { return Ok(ClientResponse::Stale) };
-    if let Err(not_yet) = core.formats().use_services() {
-        return Ok(ClientResponse::NotYet(not_yet.holds));
-    }
 
     let session = session_id(&client, nonce);
     let logged = match run.map(parse_run).transpose()? {

@@ -31,7 +31,6 @@ pub(super) fn function_name(outbox: &str) -> String {
     format!("skipped of outbox {outbox}")
 }
 
-/// The default stands for a member without that function.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct SkippedList {
     pub(super) offsets: Vec<Offset>,
@@ -87,7 +86,7 @@ impl<T: StateMachineMessage> SkippedItems<T> {
         if !is_marked {
             self.refused_at = Some(Instant::now());
             let config = self.outbox.core().config();
-            tracing::error!(group = %config.id.fmt_short(), subscriber = self.subscriber, %offset, "{} keeps no more undecodable items for this subscriber, since it has too many or a node lacks that feature; to get this one and later ones, move its cursor to {done}", config.title.name);
+            tracing::error!(group = %config.id.fmt_short(), subscriber = self.subscriber, %offset, "{} keeps no more undecodable items for this subscriber, since it has too many; to get this one and later ones, move its cursor to {done}", config.title.name);
         }
         Ok(())
     }

@@ -20,7 +20,6 @@ use super::{
 use crate::{
     groups::{
         GroupConfig, MemberState, StateMachineMessage, Term,
-        compat::Feature,
         replica::{
             format::MAX_FORMAT_BYTES,
             outbox::{ClaimStatus, Keep, Offset, Outbox, command::OutboxAddress},
@@ -349,8 +348,7 @@ impl<S: OutboxItem> OutboxSource<S> {
         let outbox = (self.current)();
         Some(SkippedList {
             offsets: outbox.skipped_by(&subscriber),
-            takes_more: outbox.takes_skip_marks()
-                && core.formats().levels.check(Feature::SkipMarks).is_ok(),
+            takes_more: outbox.takes_skip_marks(),
         })
     }
 

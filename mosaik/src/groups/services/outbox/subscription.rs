@@ -160,10 +160,7 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
         Self {
             address,
             counts: Some(client.connection.health.counts().clone()),
-            skipped: Arc::new(Poller::remote_or_default(
-                client.clone(),
-                &skipped::function_name(name),
-            )),
+            skipped: Arc::new(Poller::remote(client.clone(), &skipped::function_name(name))),
             reads: Arc::new(Poller::remote(client, &function_name(name))),
             encoded_reads,
             leases,

@@ -43,7 +43,7 @@ pub(crate) enum TailRequest {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct TailEnvelope {
     pub(crate) request: TailRequest,
-    /// For the members that do not read `level`.
+    /// Always true.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(crate) reads_hashed_keys: bool,
     /// The reader's replica, with a request for entries.

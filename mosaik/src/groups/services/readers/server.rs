@@ -12,7 +12,6 @@ use crate::{
     groups::{
         MemberState, RequestRefusal,
         commands::request_error::GroupRequestError,
-        compat::FeatureLevel,
         consensus::{
             bonds::Agreement,
             raft::{ExportedSnapshot, LogMark, RaftNode},
@@ -112,7 +111,10 @@ pub(crate) fn serve_log(core: &Arc<MemberState>, access: &Arc<ClientAccess>) {
             if has_capacity {
                 let core = core?;
                 response = match decode_message(&request) {
-                    Ok(envelope) => respond_by_level(&core, &kept, reader, envelope).await,
+                    Ok(TailEnvelope { level: None, .. }) => Some(refuse_release(&core, reader)),
+                    Ok(TailEnvelope { request, mark, .. }) => {
+                        respond(&core, &kept, request, mark).await
+                    }
                     Err(_) => {
                         GroupRequestError::from(RequestRefusal::Malformed)
                             .report(&core, Some(reader));
@@ -143,26 +145,12 @@ fn admit_reader(core: &MemberState, reader: PeerId, warning: &Once) -> bool {
     has_capacity
 }
 
-/// Like [`respond`], unless the reader lacks a feature that the log has by then.
-async fn respond_by_level(
-    core: &Arc<MemberState>,
-    kept: &Arc<KeptSnapshots>,
-    reader: PeerId,
-    TailEnvelope { request, reads_hashed_keys, mark, level }: TailEnvelope,
-) -> Option<TailResponse> {
-    let level = FeatureLevel::of_reader(level, reads_hashed_keys);
-    core.formats().levels.on_reader(level, reader);
-
-    let response = respond(core, kept, request, mark).await;
-    if level >= core.formats().levels.required() {
-        return response;
-    }
-
+fn refuse_release(core: &MemberState, reader: PeerId) -> TailResponse {
     if core.health().should_log_rejection("reader") {
         let config = core.config();
         tracing::warn!(group = %config.id.fmt_short(), peer = %reader.fmt_short(), "{} refuses a reader of an earlier release; upgrade mosaik there", config.title.name);
     }
-    Some(TailResponse::Mismatch)
+    TailResponse::Mismatch
 }
 
 /// Returns `None` while the member cannot serve.

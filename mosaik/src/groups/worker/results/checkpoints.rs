@@ -110,7 +110,7 @@ impl Checkpoints {
 
         let (state, hashing) =
             cx.core.results().read(|state| (state.confirmation.clone(), state.hashing));
-        if !active.leads() || !state.is_confirmed() || state.is_suspended {
+        if !active.leads() || !state.is_confirmed() {
             return;
         }
 
@@ -236,11 +236,9 @@ impl Checkpoints {
         digest: ReplicaDigest,
     ) {
         for (peer, differs) in self.digests.add(cx.core.local(), from, id, digest) {
-            if !differs {
-                cx.core.results().update(|state| state.findings.differing.remove(&peer));
-            } else if id.is_of_load() {
+            if differs && id.is_of_load() {
                 report_unsuitable_digest(cx.config(), cx.core.results());
-            } else {
+            } else if differs {
                 self.on_difference(cx, peer, id);
             }
         }
@@ -259,16 +257,10 @@ impl Checkpoints {
             cx.core.local().fmt_short(),
             peer.fmt_short()
         );
-        let is_suspended = results.update(|state| {
-            state.findings.first.get_or_insert(text);
-            if state.confirmation.is_suspended {
-                state.findings.differing.insert(peer, index);
-            }
-            state.confirmation.is_suspended
-        });
+        results.update(|state| _ = state.findings.first.get_or_insert(text));
 
         // The vote stays open if a member has skipped this checkpoint.
-        if self.is_undecided && !is_suspended {
+        if self.is_undecided {
             self.schedule.request();
         }
 

@@ -25,7 +25,6 @@ use super::{
 };
 use crate::groups::{
     Error, GroupEvent, Index, LeadershipPreference, MemberState,
-    compat::Feature,
     consensus::autopilot::VotingPreference,
     member::results::{
         NOT_DETERMINISTIC, PeerResults, ResultsClaim, ResultsEntry, ResultsState, SuccessionView,
@@ -69,11 +68,6 @@ impl ResultsInputs<'_> {
         !view.changing && !view.members.joint
     }
 
-    /// Returns true while a member that may lead compares no results.
-    fn is_suspended(&self) -> bool {
-        self.peers.has_writer_among(&self.cx.core.formats().levels.lacking(Feature::Builds))
-    }
-
     /// Returns true if a reader computes its state with another build, and is not known to differ.
     fn has_unverified_reader(&self) -> bool {
         self.peers.results(self.active.id()).any(|(member, claim)| {
@@ -90,13 +84,11 @@ impl ResultsInputs<'_> {
         let claims = peers.results(active.id());
         let leading =
             claims.filter_map(|(_, claim)| claim.leading).max_by_key(|leading| leading.number);
-        let is_suspended = self.is_suspended();
         let is_upgraded = cx.core.formats().is_upgraded();
         let leads = active.leads();
 
         cx.core.results().update(|state| {
             state.peers = PeerResults { leading, leader };
-            state.confirmation.is_suspended = is_suspended;
             if let Some(leading) = leading {
                 state.confirmation.on_claim(leading);
             }
@@ -106,10 +98,6 @@ impl ResultsInputs<'_> {
                 None => leads && state.confirmation.is_confirmed(),
             };
 
-            state
-                .findings
-                .differing
-                .retain(|peer, _| is_suspended && peers.statuses().contains_key(peer));
             if is_upgraded {
                 state.findings.excess = None;
             }
@@ -178,7 +166,7 @@ impl ResultsKeeper {
         let view = inputs.succession();
         let is_confirmed = view.own.exact_until.is_none();
         let term = active.view().term;
-        let leads = active.leads() && !inputs.is_suspended();
+        let leads = active.leads();
         self.leadership.take_if(|leadership| !leads || leadership.term != term);
 
         let pause = if leads {
@@ -225,8 +213,7 @@ impl ResultsKeeper {
             confirmation.runs_leading_build()
                 && confirmation.unconfirmed().is_some_and(|range| range.is_of_other_build)
         });
-        let is_suspended = inputs.is_suspended();
-        self.awaits_build_change = (awaits_leader || awaits_load) && !is_suspended;
+        self.awaits_build_change = awaits_leader || awaits_load;
     }
 
     fn log_difference(&mut self, cx: &WorkerContext) {
@@ -309,10 +296,8 @@ impl ResultsKeeper {
 /// Returns true if leadership can go to this member only after its state has been compared.
 pub(super) fn needs_comparison(cx: &WorkerContext, peers: &KnownPeers, member: &MemberId) -> bool {
     peers.results_of(member).is_some_and(|claim| {
-        cx.core.results().read(|state| {
-            !state.confirmation.is_suspended
-                && (claim.exact_until.is_some() || !claim.build.runs(state.confirmation.leading()))
-        })
+        let leading = cx.core.results().read(|state| state.confirmation.leading());
+        claim.exact_until.is_some() || !claim.build.runs(leading)
     })
 }
 

@@ -293,21 +293,15 @@ async fn observer_limit_is_separate_and_refusal_gives_the_reason() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn member_of_an_earlier_release_with_other_types_is_named_as_the_cause() {
+async fn member_that_announces_no_level_is_refused_for_its_release() {
     use super::super::{
         handshake::{Hello, Proofs},
         protocol::{VERSION, encode},
     };
-    use crate::{
-        groups::replica::format::{DeclaredFormats, MemberFormats},
-        transport::{MessageWriter, StreamKind},
-    };
+    use crate::transport::{MessageWriter, StreamKind};
 
     let nodes = nodes(&net(1), 2);
-    let formats = MemberFormats::new(Arc::new(DeclaredFormats::unknown()), Default::default());
-    let changed = Agreement { schema: "changed".into(), ..agreement() };
-    let current = GroupSpec { formats: Some(Arc::new(formats)), agreement: changed, ..spec(1) };
-    let mut current = nodes[0].join(current);
+    let mut current = nodes[0].join(spec(1));
 
     // The other side is written by hand, since a node of this build always announces its level.
     let link = nodes[1].link(&nodes[0]).await;
@@ -336,6 +330,6 @@ async fn member_of_an_earlier_release_with_other_types_is_named_as_the_cause() {
     writer.send_bytes(encode(&hello)).await.unwrap();
     writer.finish();
 
-    let detail = current.mismatch().await.detail.unwrap();
-    assert!(detail.contains("upgrade mosaik first, with unchanged types"), "{detail}");
+    let refusal = current.mismatch().await.to_string();
+    assert!(refusal.contains("an earlier one there; run neighbouring releases"), "{refusal}");
 }
