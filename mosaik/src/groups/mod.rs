@@ -51,6 +51,7 @@ pub use self::{
     member::{
         calls::{OnceKey, RequestRefusal},
         committed::{Committed, CommittedMany, QueryResultAt},
+        condition::MemberRefusal,
         results::ResultsReport,
         time::TimeReport,
         when::{CursorWatcher, Position, When},
@@ -91,6 +92,7 @@ pub(crate) use self::{
     member::{
         caller::{CallAbort, GroupCaller, InvalidCall},
         calls::{CallOutcome, EncodedCall, Kind},
+        condition::Access,
         content::{
             ChangeCursor, CollectionContent, EncodedChange, EncodedField, FieldReport, RowFilter,
         },

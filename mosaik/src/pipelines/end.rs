@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     groups::{
-        CommandError, GroupCaller, GroupLink, Quorum, StateMachine,
+        Access, CommandError, GroupCaller, GroupLink, Quorum, StateMachine,
         handles::{
             link::{CommandMode, GroupRoute},
             typed::{self, GroupStateImplBlock},
@@ -152,7 +152,7 @@ impl GroupEnd {
         let caller = route.core().clone();
         let route = route.clone();
         let outage = Box::new(move || match &route {
-            GroupRoute::Member(group) => group.core().unready(),
+            GroupRoute::Member(group) => group.core().health().unready(),
             GroupRoute::Client(client) => client.connection().health.outage(),
         });
         Self { caller, has_once_key, applied: Arc::default(), outage }
@@ -174,11 +174,9 @@ impl GroupEnd {
 
     pub(super) fn describe_wait(&self) -> String {
         let name = &self.caller.config().title.name;
-        let is_online = self.caller.leader_status().borrow().online;
-        match (self.outage)() {
+        match (self.outage)().or_else(|| self.caller.refusal(Access::Write)) {
             Some(outage) => format!("its group: {outage}"),
-            None if is_online => format!("a response of {name}"),
-            None => format!("its group: {name} has no leader that serves this node"),
+            None => format!("a response of {name}"),
         }
     }
 

@@ -3,7 +3,10 @@
 use serde::{Deserialize, Serialize};
 
 use super::member::Store;
-use crate::{collections::types::version::Version, groups::types::ids::IncarnationId};
+use crate::{
+    collections::types::version::Version,
+    groups::{Access, types::ids::IncarnationId},
+};
 
 /// A [`Version`] of one incarnation of a collection. Unlike a bare version, it can be kept while the
 /// collection is founded again, restored, recovered or split, all of which repeat versions.
@@ -50,11 +53,11 @@ impl Store {
     pub(crate) async fn reach_bookmark(&self, wanted: Bookmark) -> Result<(), BookmarkError> {
         let mut incarnations = self.member().monitors().shown.subscribe();
         let mut versions = self.published.watch();
-        let mut status = self.core.leader_status().subscribe();
+        let mut status = self.core.conditions().subscribe();
 
         loop {
             // A node that is offline may be about to join the bookmark's incarnation.
-            let is_online = status.borrow_and_update().online;
+            let is_online = status.borrow_and_update().serves(Access::Call);
             match self.bookmark() {
                 Some(own) if own.incarnation != wanted.incarnation && is_online => {
                     return Err(BookmarkError::OtherIncarnation);

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use super::PublishedStore;
 use crate::{
     collections::types::version::Version,
-    groups::{GroupCaller, GroupFailure, Index},
+    groups::{Access, GroupCaller, GroupFailure, Index},
     lifecycle::Wait,
 };
 
@@ -17,7 +17,7 @@ use crate::{
 /// Once the collection has ended on this node it is offline for ever, and [`Wait::or_ended`] of
 /// `online`, `updated` and `reaches` fails with the reason.
 #[derive(Clone, derive_more::Debug)]
-#[debug("When({:?})", *core.leader_status().borrow())]
+#[debug("When({:?})", core.condition())]
 pub struct When {
     core: Arc<GroupCaller>,
 
@@ -43,7 +43,13 @@ impl When {
 
     /// Resolves when the collection is not online; at once if it is already offline.
     pub fn offline(&self) -> Wait<(), GroupFailure> {
-        self.core.wait_for_status(|seen| (!seen.online).then_some(()))
+        self.core.offline()
+    }
+
+    /// Like [`refusal`](crate::groups::When::refusal) of a group.
+    #[must_use]
+    pub fn refusal(&self) -> Option<String> {
+        self.core.refusal(Access::Write)
     }
 
     /// Resolves when the next write from any node is visible on this node.

@@ -1,4 +1,4 @@
-//! At a leader: decides which commands the group accepts, before they are logged.
+//! At a leader: decides which commands the group accepts, and logs them.
 //!
 //! Members may have stricter or laxer types than their leader. With its verdict in the log, none of them
 //! applies a rejected command, and none skips an accepted one.
@@ -7,12 +7,14 @@ use tokio::time::Instant;
 
 use super::{
     cursor_tickets::{changes_cursor, forbids_cursors},
+    key_limits::prepare_for_keys,
     method_tickets::MethodTickets,
     request_error::GroupRequestError,
 };
 use crate::{
     groups::{
-        MemberState,
+        Access, MemberState,
+        consensus::raft::{ProposalHandle, RaftNode},
         member::content::GrowthCheck,
         replica::{
             encoding::{
@@ -32,40 +34,61 @@ use crate::{
 /// The most bytes that one byte of a command adds to a collection, as an empty job or item does.
 const MAX_GROWTH: u64 = 16;
 
+/// The node in whose name a run is logged.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum RunCaller {
+    Member(PeerId),
+    /// It may need a ticket to change cursors.
+    Client(PeerId),
+}
+
 #[derive(Debug)]
-pub(crate) struct CheckedRun {
-    pub(crate) payload: LogPayload,
+pub(crate) struct LoggedRun {
+    pub(crate) proposal: ProposalHandle,
     /// True if a command was refused. The callers of `feed` must then wait for their outcomes.
     pub(crate) has_refusal: bool,
 }
 
-pub(crate) fn accept_run(
+/// Logs a run with the verdicts on its commands. No caller's command enters the log in another way.
+pub(crate) async fn log_run(
     core: &MemberState,
-    caller: PeerId,
+    node: &RaftNode,
+    caller: RunCaller,
     run: &EncodedRun,
-) -> Result<CheckedRun, GroupRequestError> {
-    check_run(core, caller, run, false)
+    guard: impl Send + 'static,
+) -> Result<LoggedRun, GroupRequestError> {
+    if run.has_keys() {
+        Box::pin(prepare_for_keys(core, node)).await?;
+    }
+
+    let (payload, has_refusal) = check_run(core, caller, run)?;
+    let proposal = log_entry(core, node, Access::LogCommands, payload, guard).await?;
+    Ok(LoggedRun { proposal, has_refusal })
 }
 
-/// Like [`accept_run`], for a client, which may need a ticket to change cursors.
-pub(crate) fn accept_client_run(
+/// Proposes an entry if the member serves that access. `guard` is dropped when it is applied or refused.
+pub(crate) async fn log_entry(
     core: &MemberState,
-    client: PeerId,
-    run: &EncodedRun,
-) -> Result<CheckedRun, GroupRequestError> {
-    let collection = core.collection().map(|content| &**content);
-    check_run(core, client, run, forbids_cursors(core, collection, client, run)?)
+    node: &RaftNode,
+    access: Access,
+    payload: LogPayload,
+    guard: impl Send + 'static,
+) -> Result<ProposalHandle, GroupRequestError> {
+    core.condition().check(access)?;
+    Ok(node.propose_holding(payload, guard).await?)
 }
 
+/// Returns the entry of a run, and true if one of its commands is refused.
 fn check_run(
     core: &MemberState,
-    caller: PeerId,
+    caller: RunCaller,
     run: &EncodedRun,
-    are_cursors_forbidden: bool,
-) -> Result<CheckedRun, GroupRequestError> {
-    if core.upkeep().awaits_restore() {
-        return Err(GroupRequestError::Unavailable("the group waits for its restore"));
-    }
+) -> Result<(LogPayload, bool), GroupRequestError> {
+    let collection = core.collection().map(|content| &**content);
+    let (caller, are_cursors_forbidden) = match caller {
+        RunCaller::Member(member) => (member, false),
+        RunCaller::Client(client) => (client, forbids_cursors(core, collection, client, run)?),
+    };
 
     let forbidden = core.service::<MethodTickets>().forbidden(core, caller, run)?;
     let time_us = core.now_us();
@@ -100,7 +123,7 @@ fn check_run(
         let name = &config.title.name;
         tracing::warn!(%group, error = %shown(error), "{name} rejects a write that its leader's types cannot read");
     }
-    Ok(CheckedRun { payload, has_refusal })
+    Ok((payload, has_refusal))
 }
 
 /// Decides on the commands of one run, in their order.

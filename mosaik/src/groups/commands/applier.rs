@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     groups::{
+        Access,
         consensus::raft::{MembershipConfig, ReplicatedState, SnapshotSource, StateError},
         health::event::GroupEvent,
         member::{
@@ -190,7 +191,7 @@ impl ReplicaApplier {
     }
 
     fn publish_position(&self, must_wake: bool) {
-        self.writer.set_origin(self.replica.origin());
+        self.writer.set_content(self.replica.origin(), self.replica.marks().unwrap_or_default());
 
         let applied = self.replica.applied();
         self.writer.update_applied(|known| known.set(applied) || must_wake);
@@ -376,8 +377,7 @@ impl ReplicaApplier {
 
     /// Leaves the responses to this node's calls to the leader while they may be wrong.
     fn withhold_responses(&mut self) {
-        let results = self.core.results();
-        if results.is_exact() {
+        if self.core.serves(Access::OwnResults) {
             // Calls complete in order, so those that still wait for the leader go first.
             if std::mem::take(&mut self.has_withheld) {
                 let later = std::mem::take(&mut self.out);
@@ -396,14 +396,14 @@ impl ReplicaApplier {
             && let Some(session) = self.replica.session(self.session)
         {
             self.has_withheld = true;
-            results.relay.withheld.send_replace(Some((self.session, session.next - 1)));
+            self.core.results().relay.withheld.send_replace(Some((self.session, session.next - 1)));
         }
     }
 
     /// Returns the kept outcomes of a peer's session; `None` if they may be wrong.
     pub(crate) fn recall(&self, session: SessionId, owner: PeerId) -> Option<Vec<ApplyOutcome>> {
         let is_owner = self.replica.session(session).is_some_and(|session| session.peer == owner);
-        if !is_owner || !self.core.results().is_exact() {
+        if !is_owner || !self.core.serves(Access::OwnResults) {
             return None;
         }
 

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::request_error::GroupRequestError;
+use super::{acceptance::log_entry, request_error::GroupRequestError};
 use crate::groups::{
-    ConsensusConfig, MemberState,
+    Access, ConsensusConfig, MemberState,
     consensus::raft::RaftNode,
     replica::state::{Control, KeyLimits, LogPayload},
 };
@@ -20,7 +20,7 @@ pub(super) fn limits_of(config: &ConsensusConfig) -> KeyLimits {
 }
 
 /// Prepares the log for a run with keys.
-pub(crate) async fn prepare_for_keys(
+pub(super) async fn prepare_for_keys(
     core: &MemberState,
     node: &RaftNode,
 ) -> Result<(), GroupRequestError> {
@@ -36,8 +36,9 @@ pub(crate) async fn prepare_for_keys(
 
     let mut tried_at = core.monitors().keys.tried_at.lock().await;
     if tried_at.is_none_or(|at| at.elapsed() >= RETRY) {
+        let payload = LogPayload::control(core.now_us(), &Control::SetKeyLimits(limits));
+        log_entry(core, node, Access::LogCommands, payload, ()).await?;
         *tried_at = Some(Instant::now());
-        node.propose(LogPayload::control(core.now_us(), &Control::SetKeyLimits(limits))).await?;
     }
     Ok(())
 }

@@ -15,12 +15,12 @@ use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{
-    acceptance::CheckedRun,
+    acceptance::{LoggedRun, RunCaller, log_run},
     request_error::GroupRequestError,
     requests::{AppendedResponse, MemberRequest, decode_response, encode, leader_response},
 };
 use crate::groups::{
-    FailureCause, GroupCaller, RequestRefusal, Storage,
+    Access, FailureCause, GroupCaller, RequestRefusal, Storage,
     consensus::{
         bonds::BondHandle,
         raft::{RaftNode, Role, WireError, transmission_limit},
@@ -80,7 +80,7 @@ impl Proposer {
     /// Sends all outstanding calls again whenever the route changes. The client session makes each
     /// apply once.
     async fn follow_leaders(&self) {
-        let mut seen = self.core.leader_status().subscribe();
+        let mut seen = self.core.conditions().subscribe();
         let mut bonds = self.core.bonds().subscribe();
 
         loop {
@@ -105,9 +105,7 @@ impl Proposer {
 
     /// Returns the Raft node while the group is online.
     fn online_node(&self) -> Option<Arc<RaftNode>> {
-        let node = self.core.node()?;
-        let is_online = self.core.leader_status().borrow().online;
-        is_online.then_some(node)
+        self.core.node().filter(|_| self.core.serves(Access::Call))
     }
 
     fn route(&self) -> Option<LeaderRoute> {
@@ -143,7 +141,8 @@ impl Proposer {
 
         if let Err(error) = sent {
             tracing::debug!(%error, "the outstanding calls are sent again");
-            if matches!(error, GroupRequestError::Refused(_)) || self.core.upkeep().awaits_restore()
+            if matches!(error, GroupRequestError::Refused(_))
+                || !self.core.serves(Access::LogCommands)
             {
                 sleep(route.node.timing().heartbeat).await;
             }
@@ -198,17 +197,13 @@ impl Proposer {
             while uncommitted.len() < MAX_UNCOMMITTED
                 && let Some(batch) = queue.take(MAX_BATCH_CALLS, queue.max_batch_bytes())
             {
-                if batch.run.has_keys() {
-                    Box::pin(super::key_limits::prepare_for_keys(&self.core, node)).await?;
-                }
-                let CheckedRun { payload, has_refusal } =
-                    super::acceptance::accept_run(&self.core, self.core.local(), &batch.run)?;
-
                 let proposed_at = Instant::now();
-                let mut proposal = node.propose(payload).await?;
+                let caller = RunCaller::Member(self.core.local());
+                let LoggedRun { mut proposal, has_refusal } =
+                    log_run(&self.core, node, caller, &batch.run, ()).await?;
                 uncommitted.push(async move {
                     let last = proposal.appended().await?.index();
-                    if !has_refusal && !self.core.upkeep().may_be_frozen() {
+                    if !has_refusal && !self.core.may_be_frozen() {
                         queue.appended(&batch, last - u64::from(batch.run.commands() - 1));
                     }
                     proposal.committed().await.inspect(|_| {

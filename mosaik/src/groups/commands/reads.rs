@@ -5,7 +5,8 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 use crate::groups::{
-    member::{state::MemberState, upkeep::awaits_restore},
+    Access,
+    member::state::MemberState,
     types::{
         ids::{IncarnationId, MemberId},
         index::Index,
@@ -30,9 +31,8 @@ impl ReadBarrier {
         applied: Index,
     ) -> Option<Self> {
         let node = core.node().filter(|node| node.incarnation() == incarnation)?;
-        let is_reached =
-            node.applied().cursor.index() >= applied && core.leader_status().borrow().online;
-        (is_reached && !awaits_restore(core)).then(|| Self { member: node.me(), applied })
+        (node.applied().cursor.index() >= applied && core.serves(Access::StrongRead))
+            .then(|| Self { member: node.me(), applied })
     }
 
     /// Returns true if the state at `index` may serve the read: it is recent enough, and the member
@@ -45,8 +45,8 @@ impl ReadBarrier {
 
 /// Like [`catch_up_with_log`], and also waits for an awaited restore. Every read of the state uses it.
 pub(crate) async fn catch_up(core: &Arc<MemberState>) -> Option<ReadBarrier> {
-    while awaits_restore(core) {
-        core.tasks().token().run_until_cancelled(sleep(RETRY_PAUSE)).await?;
+    if !core.serves(Access::WeakRead) {
+        core.tasks().until_cancelled(Box::pin(core.until_served(Access::WeakRead))).await?;
     }
 
     catch_up_with_log(core).await
@@ -58,7 +58,7 @@ pub(super) async fn catch_up_with_log(core: &Arc<MemberState>) -> Option<ReadBar
     let ended = core.tasks().token().clone();
     let caught_up = async {
         loop {
-            if core.leader_status().borrow().online
+            if core.serves(Access::Call)
                 && let Some(node) = core.node()
                 && let Some(point) = node.read_index().await
                 && let Ok(cursor) = node.wait_applied(point).await

@@ -2,7 +2,7 @@
 
 use crate::{
     groups::{
-        MemberState, NotYet, RequestRefusal,
+        MemberRefusal, MemberState, NotYet, RequestRefusal,
         consensus::raft::{ProposeError, WireError},
     },
     id::PeerId,
@@ -15,6 +15,8 @@ pub(crate) enum GroupRequestError {
     Refused(#[from] RequestRefusal),
     #[error("{0}")]
     Unavailable(&'static str),
+    #[error("the group {0}")]
+    Unserved(#[from] MemberRefusal),
     #[error("{0}")]
     NotYet(NotYet),
     #[error(transparent)]

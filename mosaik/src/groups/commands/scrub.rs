@@ -175,7 +175,7 @@ pub(crate) fn follow(core: Arc<MemberState>, store: DiskStore) -> impl Future<Ou
     async move {
         let upkeep = core.upkeep();
         let mut marks = upkeep.marks.subscribe();
-        let mut status = core.leader_status().subscribe();
+        let mut status = core.conditions().subscribe();
         loop {
             let mut progress = ScrubProgress::of(&core);
             let due_us = marks.borrow_and_update().scrubbed_us;

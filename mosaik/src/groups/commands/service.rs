@@ -7,7 +7,7 @@ use futures::{FutureExt, future::BoxFuture};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use super::{
-    acceptance::{CheckedRun, accept_run},
+    acceptance::{LoggedRun, RunCaller, log_entry, log_run},
     applier::{ReplicaApplier, SessionOwners},
     request_error::GroupRequestError,
     requests::{AppendedResponse, MemberRequest, decode, encode, encode_refusal},
@@ -15,10 +15,11 @@ use super::{
     time_reset::reset_as_leader,
 };
 use crate::groups::{
+    Access,
     compat::FeatureLevel,
     consensus::{
         bonds::RequestHandler,
-        raft::{RaftNode, transmission_limit},
+        raft::{ProposalHandle, RaftNode, transmission_limit},
     },
     member::{
         calls::{MAX_BATCH_CALLS, RequestRefusal},
@@ -59,9 +60,9 @@ impl UncommittedLimit {
 
     pub(crate) async fn reserve(
         &self,
-        payload: &LogPayload,
+        bytes: usize,
     ) -> Result<OwnedSemaphorePermit, GroupRequestError> {
-        let permits = (1 + payload.0.len() / PERMIT_BYTES).min(MAX_UNCOMMITTED) as u32;
+        let permits = (1 + bytes / PERMIT_BYTES).min(MAX_UNCOMMITTED) as u32;
         self.0.clone().acquire_many_owned(permits).await.or(Err(GroupRequestError::STOPPED))
     }
 }
@@ -145,12 +146,9 @@ impl MemberService {
                     self.core.now_us(),
                     &Control::OpenSession { session, peer },
                 );
-                self.append(&node, payload, false).await
+                self.append(&node, payload).await
             }
-            MemberRequest::Forward(run) => {
-                let CheckedRun { payload, has_refusal } = self.check_run(&node, from, run).await?;
-                self.append(&node, payload, has_refusal).await
-            }
+            MemberRequest::Forward(run) => self.forward(&node, from, run).await,
             MemberRequest::ReaderLevel => Ok(encode(&FeatureLevel::OF_READERS)),
             MemberRequest::Upkeep(request) => {
                 let response =
@@ -188,45 +186,50 @@ impl MemberService {
                 let payload = LogPayload::backup(&part).ok_or(RequestRefusal::Malformed)?;
                 // The payload has its own copy.
                 drop(part);
-                self.append(&node, payload, false).await
+                self.append(&node, payload).await
             }
         }
     }
 
-    /// Validates a member's run, and decides on each of its commands.
-    async fn check_run(
+    /// Validates and logs a member's run.
+    async fn forward(
         &self,
         node: &RaftNode,
         from: MemberId,
         run: Bytes,
-    ) -> Result<CheckedRun, GroupRequestError> {
+    ) -> Result<Bytes, GroupRequestError> {
         let (session, run) = parse_run(run)?;
         self.check_owner(from, session)?;
-
-        if run.has_keys() && self.core.leader_status().borrow().is_serving {
-            Box::pin(super::key_limits::prepare_for_keys(&self.core, node)).await?;
-        }
+        let caller = self.core.peer_of(&from).ok_or(RequestRefusal::ForeignCaller)?;
 
         node.requested_by(from);
-        let caller = self.core.peer_of(&from).ok_or(RequestRefusal::ForeignCaller)?;
-        accept_run(&self.core, caller, &run)
+        let permits = self.uncommitted.reserve(run.bytes().len()).await?;
+        let LoggedRun { proposal, has_refusal } =
+            log_run(&self.core, node, RunCaller::Member(caller), &run, permits).await?;
+        // The entry has its own copy.
+        drop(run);
+        self.appended(proposal, has_refusal).await
     }
 
-    /// Appends an entry to the log, and returns the encoded [`AppendedResponse`].
+    /// Logs an entry without commands.
     async fn append(
         &self,
         node: &RaftNode,
         payload: LogPayload,
-        mut has_refusal: bool,
     ) -> Result<Bytes, GroupRequestError> {
-        if !self.core.leader_status().borrow().is_serving {
-            return Err(GroupRequestError::NOT_SERVING);
-        }
+        let permits = self.uncommitted.reserve(payload.0.len()).await?;
+        let proposal = log_entry(&self.core, node, Access::LogEntry, payload, permits).await?;
+        self.appended(proposal, false).await
+    }
 
-        let permits = self.uncommitted.reserve(&payload).await?;
-        let last = node.propose_holding(payload, permits).await?.appended().await?.index();
-
-        has_refusal |= self.core.upkeep().may_be_frozen();
+    /// Returns the encoded [`AppendedResponse`], once the entry is in the log.
+    async fn appended(
+        &self,
+        mut proposal: ProposalHandle,
+        has_refusal: bool,
+    ) -> Result<Bytes, GroupRequestError> {
+        let last = proposal.appended().await?.index();
+        let has_refusal = has_refusal || self.core.may_be_frozen();
         Ok(encode(&AppendedResponse { last, has_refusal }))
     }
 
@@ -286,9 +289,7 @@ impl MemberService {
     ) -> Result<bool, GroupRequestError> {
         let permit =
             self.replaying.clone().acquire_owned().await.or(Err(GroupRequestError::STOPPED))?;
-        if !self.core.leader_status().borrow().is_serving {
-            return Err(GroupRequestError::NOT_SERVING);
-        }
+        self.core.condition().check(Access::LogEntry)?;
         if !self.is_admissible(from, &batch) {
             return Err(RequestRefusal::ForeignCaller.into());
         }

@@ -13,9 +13,6 @@ pub(super) fn on_state(member: &MemberState, replica: &Replica, is_revealed: boo
     if let Some(keys) = replica.key_usage() {
         member.monitors().keys.set_usage(member.config(), keys);
     }
-    if is_revealed {
-        member.upkeep().set_marks(replica.marks().unwrap_or_default());
-    }
 
     is_reset
 }

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     groups::{
-        MemberState, OperateError,
+        Access, MemberState, OperateError,
         compat::FeatureLevel,
         consensus::raft::RaftNode,
         member::time::{estimate::MAX_SLEWED, micros},
@@ -36,13 +36,17 @@ pub(crate) enum ResetResponse {
 
 /// Passes the time in the replica's log to the member's clock. Returns true if it was reset.
 pub(super) fn publish_time(core: &MemberState, replica: &Replica, is_revealed: bool) -> bool {
-    let status = *core.leader_status().borrow();
+    let status = core.condition();
     let term = replica.applied().term();
     let leads = status.term == term && status.leader == Some(core.local());
     let followed = if leads { None } else { Some(term) };
 
     let is_reset = core.clock().ahead_us() != replica.log_time().ahead_us;
-    core.clock().on_applied(replica.log_time(), followed, status.is_serving && is_revealed);
+    core.clock().on_applied(
+        replica.log_time(),
+        followed,
+        status.serves(Access::LogEntry) && is_revealed,
+    );
     is_reset
 }
 
@@ -53,12 +57,7 @@ pub(crate) async fn reset(
     backup: Option<LogTime>,
 ) -> Result<Duration, OperateError> {
     let request = async {
-        core.leader_status()
-            .subscribe()
-            .wait_for(|status| status.online)
-            .await
-            .or(Err(GroupRequestError::STOPPED))?;
-
+        core.until_served(Access::Call).await;
         let node = core.node().ok_or(GroupRequestError::NOT_SERVING)?;
         request_time_reset(core, &node, backup).await
     };

@@ -4,12 +4,14 @@ use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
 use super::{
+    acceptance::log_entry,
     key_limits::limits_of,
     request_error::GroupRequestError,
     requests::{MemberRequest, encode, leader_response},
 };
 use crate::{
     groups::{
+        Access,
         compat::FeatureLevel,
         consensus::raft::RaftNode,
         member::state::MemberState,
@@ -70,10 +72,6 @@ pub(super) async fn log_as_leader(
     node: &RaftNode,
     request: UpkeepRequest,
 ) -> Result<UpkeepResponse, GroupRequestError> {
-    if !core.leader_status().borrow().is_serving {
-        return Err(GroupRequestError::NOT_SERVING);
-    }
-
     let consensus = core.config().consensus();
     let control = match request {
         UpkeepRequest::SetFrozen(is_frozen) => Control::SetFrozen(is_frozen),
@@ -90,7 +88,8 @@ pub(super) async fn log_as_leader(
     };
 
     let upkeep = core.upkeep();
-    node.propose_holding(LogPayload::control(core.now_us(), &control), upkeep.proposals.clone())
+    let payload = LogPayload::control(core.now_us(), &control);
+    log_entry(core, node, Access::LogEntry, payload, upkeep.proposals.clone())
         .await?
         .committed()
         .await?;

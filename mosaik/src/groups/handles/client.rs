@@ -14,7 +14,7 @@ use super::{
 use crate::{
     functions::PeerCaller,
     groups::{
-        CommandError, Committed, CommittedMany, GroupFailure, Index, OnceKey, QueryError,
+        Access, CommandError, Committed, CommittedMany, GroupFailure, Index, OnceKey, QueryError,
         StateMachine,
         services::clients::{
             ClientConnection, ClientHandle, GroupHistory, ReadError, WeakReads,
@@ -92,6 +92,13 @@ impl<M: StateMachine> Client<M> {
     /// does not notice that the leader is lost.
     pub fn online(&self) -> Wait<(), GroupFailure> {
         self.connection().core.online()
+    }
+
+    /// Returns the reason why the client is not [online](Self::online). Call it after an error `Offline`,
+    /// which holds none.
+    #[must_use]
+    pub fn refusal(&self) -> Option<String> {
+        self.connection().core.refusal(Access::Call)
     }
 
     /// Waits until the group serves, and returns its present history. Call it before you read what you rely on,

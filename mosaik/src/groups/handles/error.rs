@@ -19,7 +19,8 @@ use crate::{
 #[non_exhaustive]
 pub enum CommandError<M: StateMachine> {
     /// There was no leader, or the call queue was full, until the timeout. The commands were not
-    /// applied, and are returned so that they can be sent again.
+    /// applied, and are returned so that they can be sent again. [`When::refusal`](crate::groups::When::refusal)
+    /// has the cause.
     #[error("the group has no leader; nothing was applied")]
     #[debug("Offline({} commands)", _0.len())]
     Offline(Vec<M::Command>),

@@ -1,15 +1,9 @@
 //! The settings that a node's operator gives to single groups, by their names.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
-
-use tokio::time::sleep;
+use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
-    groups::{member::state::MemberState, replica::config::GroupConfig},
+    groups::{Access, member::state::MemberState, replica::config::GroupConfig},
     id::UniqueId,
     lifecycle::{Readiness, ReadinessGuard},
     transport::{Keyring, RotationReport},
@@ -51,17 +45,14 @@ impl NamedSettings {
     /// Keeps the node unready, and the member's log free of commands, until a named group has a state.
     pub(super) fn await_restore(&self, core: &Arc<MemberState>, readiness: &Readiness) {
         let Some(unopened) = self.restore_guard(core.config()) else { return };
-        let empty = readiness
-            .hold(format!("{} is empty, and waits for `mosaik restore`", core.config().title.name));
+        core.await_restore();
+        let empty = readiness.guard();
+        empty.set(core.refusal(Access::WeakRead));
         unopened.set(None);
 
-        core.upkeep().awaits_restore.store(true, Ordering::Relaxed);
         let member = core.clone();
         core.tasks().spawn("groups.restore", async move {
-            while member.origin().is_new() {
-                sleep(Duration::from_millis(50)).await;
-            }
-            member.upkeep().awaits_restore.store(false, Ordering::Relaxed);
+            member.until_served(Access::WeakRead).await;
             drop(empty);
         });
     }

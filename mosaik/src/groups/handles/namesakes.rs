@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 use crate::{
-    groups::{GroupCaller, GroupConfig, MemberState, Storage, storage::DiskStore},
+    groups::{Access, GroupCaller, GroupConfig, MemberState, Storage, storage::DiskStore},
     id::GroupId,
 };
 
@@ -33,9 +33,9 @@ async fn store_name(core: &MemberState, store: &DiskStore) {
 
     // A reader that tails is online too, but stores nothing.
     _ = core
-        .leader_status()
+        .conditions()
         .subscribe()
-        .wait_for(|status| status.online && core.node().is_some())
+        .wait_for(|status| status.serves(Access::Call) && core.node().is_some())
         .await;
 
     let name = &config.title.name;

@@ -210,7 +210,7 @@ impl Registry {
     /// Returns the known leader of each group that this node is in.
     pub(crate) fn leaders(&self) -> BTreeMap<GroupId, PeerId> {
         let groups = self.groups.lock();
-        let leader = |joined: &JoinedGroup| joined.core.upgrade()?.leader_status().borrow().leader;
+        let leader = |joined: &JoinedGroup| joined.core.upgrade()?.condition().leader;
         groups.iter().filter_map(|(group, joined)| Some((*group, leader(joined)?))).collect()
     }
 
@@ -420,8 +420,9 @@ impl Registry {
         tasks: Tasks,
     ) -> (MemberWriter, mpsc::Receiver<OperationRequest>) {
         let health = MemberHealth::new(&config, &self.readiness, self.telemetry.clone());
-        let results = MemberResults::new(self.build.clone(), &config, self.functions.clone());
-        MemberState::create(self.new_caller(config, tasks), health, results)
+        let caller = self.new_caller(config, tasks);
+        let results = MemberResults::new(self.build.clone(), &caller, self.functions.clone());
+        MemberState::create(caller, health, results)
     }
 
     fn new_caller(&self, config: GroupConfig, tasks: Tasks) -> Arc<GroupCaller> {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     groups::{
-        ResultsReport, StateReport, TimeReport, UpgradeStatus,
+        Access, MemberRefusal, ResultsReport, StateReport, TimeReport, UpgradeStatus,
         member::{
             content::{CollectionContent, FieldReport},
             meter::state_report,
@@ -179,7 +179,6 @@ impl fmt::Display for GroupChange {
 fn declare(core: &MemberState, declarations: &mut Declarations) -> Declaration {
     let config = core.config();
     let agreed = agreement(config);
-    let upkeep = core.upkeep();
     let (dry_runs, required) = config.dry_runs_and_required();
 
     declarations
@@ -199,7 +198,11 @@ fn declare(core: &MemberState, declarations: &mut Declarations) -> Declaration {
         .options("dry_run", dry_runs.iter().map(|validator| validator.name()))
         .option("version", agreed.machine_version)
         .option("schema", agreed.schema.fmt_short())
-        .options("frozen", upkeep.is_frozen().then_some("by a final backup"))
+        .options(
+            "frozen",
+            (core.condition().check(Access::Write) == Err(MemberRefusal::Frozen))
+                .then_some("by a final backup"),
+        )
         .options("unscrubbed", ScrubProgress::of(core).error)
         .option("max_voters", config.max_voters)
         .option("snapshot_every", config.snapshot_every())
@@ -207,7 +210,7 @@ fn declare(core: &MemberState, declarations: &mut Declarations) -> Declaration {
 
 pub(super) fn report(core: &MemberState, declarations: &mut Declarations) -> MemberReport {
     let config = core.config();
-    let seen = *core.leader_status().borrow();
+    let seen = core.condition();
     let declaration = declare(core, declarations);
 
     let node = core.node();
@@ -224,7 +227,7 @@ pub(super) fn report(core: &MemberState, declarations: &mut Declarations) -> Mem
         kind: config.profile.kind.to_string(),
         fields: core.collection().map(fields).unwrap_or_default(),
         is_observer: core.is_observer(),
-        is_online: seen.online,
+        is_online: seen.serves(Access::Call),
         leader: seen.leader,
         term: seen.term.0,
         committed: core.applied().index().0,
@@ -236,7 +239,7 @@ pub(super) fn report(core: &MemberState, declarations: &mut Declarations) -> Mem
         has_storage_failed: core.storage_error().is_some(),
         health: Some(MemberHealthReport {
             failure: core.failure().map(|failure| failure.cause().to_string()),
-            unready: core.unready(),
+            unready: core.health().unready(),
             is_refused: core.health().is_refused(),
             tolerated_failures: core.tolerated_failures(),
             evicted: peers(

@@ -10,8 +10,8 @@ use tokio::time::timeout;
 use crate::{
     functions::Functions,
     groups::{
-        CallOutcome, EncodedCall, GroupConfig, GroupKey, Groups, InvalidCall, Kind, OnceKey,
-        Quorum,
+        Access, CallOutcome, EncodedCall, GroupConfig, GroupKey, Groups, InvalidCall, Kind,
+        OnceKey, Quorum,
         replica::format::Format,
         services::clients::{
             ClientHandle, ReadError,
@@ -98,7 +98,11 @@ impl UntypedClient {
         key: Option<&OnceKey>,
     ) -> Result<Bytes, String> {
         let core = &self.client.connection.core;
-        timeout(self.limit, core.online()).await.or(Err(OFFLINE))?;
+        let offline = || match core.refusal(Access::Call) {
+            Some(cause) => format!("{OFFLINE}: {cause}"),
+            None => OFFLINE.into(),
+        };
+        timeout(self.limit, core.online()).await.map_err(|_| offline())?;
 
         let call = core.submit_once(EncodedCall::One(command), key, Kind::Response);
         let call = call.map_err(|invalid| match invalid {
@@ -110,7 +114,7 @@ impl UntypedClient {
             CallOutcome::Applied { reply, .. } => {
                 return Ok(Bytes::copy_from_slice(reply.as_bytes()));
             }
-            CallOutcome::Offline => OFFLINE.into(),
+            CallOutcome::Offline => offline(),
             CallOutcome::NotYet(needs) => core.formats().not_yet(needs).to_string(),
             CallOutcome::Outdated(why) => format!("the member's types are outdated: {why}"),
             CallOutcome::Refused { refusal, .. } => format!("the leader refuses it: {refusal}"),

@@ -10,6 +10,7 @@ use tokio::{sync::watch, time::Instant};
 
 use super::{
     calls::{CallOutcome, EncodedCall, Kind, OnceKey, Queue, SubmittedCall},
+    condition::{Access, LeaderStatus, MemberCondition, MemberRefusal, Presence},
     reader::ReaderControl,
 };
 use crate::{
@@ -20,7 +21,6 @@ use crate::{
         types::{
             config::{MAX_COMMAND_BYTES, MAX_COMMANDS, Quorum},
             error::OnceError,
-            index::Term,
         },
     },
     id::PeerId,
@@ -28,7 +28,7 @@ use crate::{
     schema::EncodeError,
     system::{random::Random, tasks::Tasks},
     trace::TraceContext,
-    util::watching::WatchReader,
+    util::{sync::Mutex, watching::WatchReader},
 };
 
 /// A valid call that is queued or waits for capacity in the queue.
@@ -67,15 +67,17 @@ pub(crate) struct GroupCallerParts {
 
 /// A node's calls to one group, and its knowledge of the leader.
 #[derive(derive_more::Debug)]
-#[debug("GroupCaller({:?}, {:?})", config.group_id(), *leader_status.borrow())]
+#[debug("GroupCaller({:?}, {:?})", config.group_id(), *condition.borrow())]
 pub(crate) struct GroupCaller {
     config: GroupConfig,
     formats: Arc<MemberFormats>,
     local: PeerId,
     discovery: Discovery,
     queue: Arc<Queue>,
-    /// Written by a client's sender, or else through `MemberWriter::set_leader_status`.
-    pub(super) leader_status: watch::Sender<LeaderStatus>,
+    /// Each part has one writer. A client's has only a status.
+    pub(super) condition: watch::Sender<MemberCondition>,
+    /// The last diagnosis of why it is offline: a sentence with the group's name.
+    offline_cause: Mutex<Option<String>>,
     pub(crate) reader: ReaderControl,
     failure: OnceLock<GroupFailure>,
     shutdown: Shutdown,
@@ -93,7 +95,8 @@ impl GroupCaller {
             local,
             discovery,
             queue: Arc::new(Queue::new()),
-            leader_status: watch::Sender::default(),
+            condition: watch::Sender::default(),
+            offline_cause: Mutex::default(),
             failure: OnceLock::new(),
             shutdown,
             random,
@@ -153,12 +156,12 @@ impl GroupCaller {
         Wait::new(condition, self.tasks.token().clone(), move || core.end_reason())
     }
 
-    /// Returns the future of a condition of the leader's status.
+    /// Returns the future of something that the member's condition shows.
     pub(crate) fn wait_for_status<T: Send + 'static>(
         self: &Arc<Self>,
-        find: impl Fn(&LeaderStatus) -> Option<T> + Send + Sync + 'static,
+        find: impl Fn(&MemberCondition) -> Option<T> + Send + Sync + 'static,
     ) -> Wait<T, GroupFailure> {
-        let mut seen = self.leader_status().subscribe();
+        let mut seen = self.conditions().subscribe();
         self.wait(async move {
             loop {
                 if let Some(found) = find(&seen.borrow_and_update()) {
@@ -172,16 +175,50 @@ impl GroupCaller {
     }
 
     pub(crate) fn online(self: &Arc<Self>) -> Wait<(), GroupFailure> {
-        self.wait_for_status(|seen| seen.online.then_some(()))
+        self.wait_for_status(|seen| seen.serves(Access::Call).then_some(()))
     }
 
-    pub(crate) fn leader_status(&self) -> WatchReader<'_, LeaderStatus> {
-        WatchReader::new(&self.leader_status)
+    pub(crate) fn offline(self: &Arc<Self>) -> Wait<(), GroupFailure> {
+        self.wait_for_status(|seen| (!seen.serves(Access::Call)).then_some(()))
     }
 
-    pub(crate) fn set_client_online(&self, is_online: bool) {
-        self.leader_status.send_if_modified(|status| {
-            std::mem::replace(&mut status.online, is_online) != is_online
+    /// Waits until an access is served, for ever if the member ends first.
+    pub(crate) async fn until_served(&self, access: Access) {
+        // `self` holds the sender.
+        let _ = self.conditions().subscribe().wait_for(|seen| seen.serves(access)).await;
+    }
+
+    pub(crate) fn conditions(&self) -> WatchReader<'_, MemberCondition> {
+        WatchReader::new(&self.condition)
+    }
+
+    pub(crate) fn condition(&self) -> MemberCondition {
+        *self.condition.borrow()
+    }
+
+    pub(crate) fn serves(&self, access: Access) -> bool {
+        self.condition.borrow().serves(access)
+    }
+
+    /// Returns the reason why an access is refused, as a sentence with the group's name. Errors,
+    /// readiness and reports all show this one.
+    pub(crate) fn refusal(&self, access: Access) -> Option<String> {
+        let refusal = self.condition().check(access).err()?;
+        let cause = match refusal {
+            MemberRefusal::Offline if self.queue.is_closed() => Some(self.end_reason().to_string()),
+            MemberRefusal::Offline => self.offline_cause.lock().clone(),
+            _ => None,
+        };
+        cause.or_else(|| Some(format!("{} {refusal}", self.config.title.name)))
+    }
+
+    pub(crate) fn set_offline_cause(&self, cause: Option<String>) {
+        *self.offline_cause.lock() = cause;
+    }
+
+    pub(crate) fn set_client_presence(&self, presence: Presence) {
+        self.condition.send_if_modified(|known| {
+            std::mem::replace(&mut known.status.presence, presence) != presence
         });
     }
 
@@ -197,7 +234,7 @@ impl GroupCaller {
     /// Fails all calls from now on.
     pub(crate) fn close(&self) {
         self.queue.end();
-        self.leader_status.send_replace(LeaderStatus::default());
+        self.condition.send_modify(|known| known.status = LeaderStatus::default());
     }
 
     /// Checks a call against the limits and, if there is capacity, queues it at once, in call
@@ -292,19 +329,4 @@ impl GroupCaller {
     pub(crate) fn limit(&self) -> Duration {
         self.config().consensus().forward_timeout
     }
-}
-
-/// The group's leader, term and availability, as this member knows them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct LeaderStatus {
-    pub(crate) leader: Option<PeerId>,
-    pub(crate) term: Term,
-    /// The founding time of the incarnation, in milliseconds since 1970.
-    pub(crate) founded_ms: u64,
-    /// True if this member is part of a group that accepts commands, and knows its leader.
-    pub(crate) online: bool,
-    /// Like `online`, but also while the member runs an earlier version until a migration.
-    pub(crate) is_serving: bool,
-    /// True if it is online, and the agreed format is its own.
-    pub(crate) is_upgraded: bool,
 }

@@ -7,7 +7,7 @@ use std::sync::{
 
 use tokio::time::Instant;
 
-use super::{caller::LeaderStatus, state::MemberState};
+use super::{condition::LeaderStatus, state::MemberState};
 use crate::{
     groups::{
         consensus::bonds::Traffic,
@@ -123,7 +123,7 @@ impl Metered for Meter {
         let lag =
             core.node().and_then(|node| node.progress().iter().map(|member| member.behind).max());
         let counts = core.counts();
-        let seen = *core.leader_status().borrow();
+        let seen = core.condition();
         // A borrow in the list would last for the whole loop, and a nested one can deadlock.
         let bonds = core.bonds().borrow().len() as u64;
         let results = core.results().report();

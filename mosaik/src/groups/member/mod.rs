@@ -3,6 +3,7 @@
 pub(crate) mod caller;
 pub(crate) mod calls;
 pub(crate) mod committed;
+pub(crate) mod condition;
 pub(crate) mod content;
 pub(crate) mod membership;
 pub(crate) mod meter;

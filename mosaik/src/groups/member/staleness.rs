@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::{state::MemberState, upkeep::awaits_restore};
+use super::{condition::Access, state::MemberState};
 use crate::util::sync::Mutex;
 
 /// Keeps that time while the member is offline, and for a tailing reader, which has no Raft node.
@@ -13,9 +13,9 @@ struct LastCurrent(Mutex<Option<Instant>>);
 
 /// Records the time at which an online member was last current. Call it before it goes offline or loses its node.
 pub(super) fn record_freshness(core: &MemberState) {
-    // The empty state that a backup is to replace is not the group's.
-    let has_state = core.leader_status().borrow().online && !awaits_restore(core);
-    if has_state && let Some(at) = core.node().and_then(|node| node.current_at()) {
+    if core.serves(Access::StrongRead)
+        && let Some(at) = core.node().and_then(|node| node.current_at())
+    {
         record_current(core, at);
     }
 }
@@ -27,8 +27,7 @@ pub(crate) fn record_current(core: &MemberState, at: Instant) {
 
 /// Returns true once the state has been current.
 pub(crate) fn was_current(core: &MemberState) -> bool {
-    let is_online = core.leader_status().borrow().online;
-    is_online || core.service::<LastCurrent>().0.lock().is_some()
+    core.serves(Access::StrongRead) || core.service::<LastCurrent>().0.lock().is_some()
 }
 
 /// Returns the time since the state was last current; `Duration::MAX` if it has never been.

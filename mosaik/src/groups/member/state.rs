@@ -31,7 +31,7 @@ use crate::{
         health::{
             event::GroupEvent,
             redundancy::Redundancy,
-            status::{FailureCause, GroupFailure, MemberHealth},
+            status::{FailureCause, GroupFailure, MemberHealth, Unready},
         },
         replica::{
             encoding::session_id::SessionId,
@@ -343,9 +343,10 @@ impl MemberState {
         &self.health
     }
 
-    /// Returns the reason why the running member cannot serve, as a sentence with the group's name.
-    pub(crate) fn unready(&self) -> Option<String> {
-        self.health.unready()
+    /// Publishes the reason why the running member cannot serve, for its node's readiness and its callers.
+    pub(crate) fn set_unready(&self, unready: Option<Unready>) {
+        self.health.set(unready);
+        self.set_offline_cause(self.health.unready());
     }
 
     /// Ends the member: its calls fail, and its tasks are cancelled.

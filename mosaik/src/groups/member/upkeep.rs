@@ -1,14 +1,11 @@
-//! The state of a member's scrubs, final backup and awaited restore.
+//! The state of a member's scrubs and final backup.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering},
-};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use super::state::MemberState;
+use super::{condition::Content, state::MemberState};
 use crate::{
     groups::{replica::state::OperatorMarks, types::ids::MemberId},
     util::sync::Mutex,
@@ -20,7 +17,6 @@ pub(crate) struct MemberUpkeep {
     pub(crate) marks: watch::Sender<OperatorMarks>,
     /// `None` on a node without a data directory.
     pub(crate) files: Mutex<Option<ScrubProgress>>,
-    pub(crate) awaits_restore: AtomicBool,
     /// Shared with each entry of an operator that this leader has proposed, until it is applied.
     pub(crate) proposals: Arc<()>,
 }
@@ -35,29 +31,21 @@ pub(crate) struct ScrubProgress {
     pub(crate) member: Option<MemberId>,
 }
 
-impl MemberUpkeep {
-    /// Publishes the marks that scrubs and freezes have left in the state.
-    pub(crate) fn set_marks(&self, marks: OperatorMarks) {
-        self.marks.send_if_modified(|known| std::mem::replace(known, marks) != marks);
-    }
-
-    pub(crate) fn is_frozen(&self) -> bool {
-        self.marks.borrow().is_frozen
-    }
-
+impl MemberState {
     /// Returns true if a freeze may precede an entry that is appended by now. Its `feed`s must then wait.
     pub(crate) fn may_be_frozen(&self) -> bool {
-        Arc::strong_count(&self.proposals) > 1 || self.is_frozen()
+        Arc::strong_count(&self.upkeep().proposals) > 1
+            || self.condition().content == Content::Frozen
+    }
+
+    /// Makes the member await a restore until it has a state. Call it before the member starts.
+    pub(crate) fn await_restore(&self) {
+        self.condition.send_modify(|known| known.content = Content::AwaitsRestore);
     }
 
     pub(crate) fn awaits_restore(&self) -> bool {
-        self.awaits_restore.load(Ordering::Relaxed)
+        self.condition().content == Content::AwaitsRestore
     }
-}
-
-/// Returns true while the member's state is the empty one that a backup is to replace.
-pub(crate) fn awaits_restore(core: &MemberState) -> bool {
-    core.upkeep().awaits_restore() && core.origin().is_new()
 }
 
 impl ScrubProgress {

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use super::{committed::CommittedMany, state::MemberState};
 use crate::{
     groups::{
+        Access,
         health::status::GroupFailure,
         types::{
             index::{Cursor, Index, IndexRange},
@@ -25,7 +26,7 @@ use crate::{
 /// Once the group has ended on this node there is no leader, and it is offline: `offline` and
 /// `is_follower` resolve then, and [`Wait::or_ended`] of the others fails with the reason.
 #[derive(Clone, derive_more::Debug)]
-#[debug("When({:?})", *_0.leader_status().borrow())]
+#[debug("When({:?})", _0.condition())]
 pub struct When(Arc<MemberState>);
 
 impl When {
@@ -41,7 +42,7 @@ impl When {
     /// Resolves with the new leader when it differs from the leader at the time of this call.
     /// Periods without a leader are ignored.
     pub fn leader_changed(&self) -> Wait<PeerId, GroupFailure> {
-        let before = self.0.leader_status().borrow().leader;
+        let before = self.0.condition().leader;
         self.0.wait_for_status(move |seen| seen.leader.filter(|leader| Some(*leader) != before))
     }
 
@@ -76,7 +77,14 @@ impl When {
 
     /// Resolves when the group accepts no commands from this member; at once if that is already so.
     pub fn offline(&self) -> Wait<(), GroupFailure> {
-        self.0.wait_for_status(|seen| (!seen.online).then_some(()))
+        self.0.offline()
+    }
+
+    /// Returns the reason why a command of this node would not take effect now, in the words of the node's
+    /// readiness and of `mosaik status`. Call it after an error `Offline`, which holds none.
+    #[must_use]
+    pub fn refusal(&self) -> Option<String> {
+        self.0.refusal(Access::Write)
     }
 
     /// Watches the end of this member's log.

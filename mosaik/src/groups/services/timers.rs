@@ -11,8 +11,9 @@ use tokio::{
 
 use crate::{
     groups::{
-        ApplyContext, MemberState, StateMachine,
-        member::{caller::LeaderStatus, calls::PanicThrottle, time::SLEW},
+        Access, ApplyContext, MemberState, StateMachine,
+        commands::{acceptance::log_entry, request_error::GroupRequestError},
+        member::{calls::PanicThrottle, condition::MemberCondition, time::SLEW},
         replica::{
             encoding::session_id::SessionId,
             machine::{
@@ -59,9 +60,9 @@ pub(crate) fn run_on_leader<S: Schedule>(
     task: &'static str,
     new_schedule: impl Fn() -> S + Send + 'static,
 ) {
-    let mut seen = core.leader_status().subscribe();
+    let mut seen = core.conditions().subscribe();
     let local = core.local();
-    let leads = move |seen: &LeaderStatus| seen.online && seen.leader == Some(local);
+    let leads = move |seen: &MemberCondition| seen.leads(local);
 
     core.tasks().spawn(task, async move {
         while seen.wait_for(leads).await.is_ok() {
@@ -98,10 +99,6 @@ pub(super) async fn log_timer(
     command: &[u8],
     period: Option<TimerPeriod>,
 ) -> Result<u64, Duration> {
-    let upkeep = core.upkeep();
-    if upkeep.is_frozen() || upkeep.awaits_restore() {
-        return Err(NOT_YET_PAUSE);
-    }
     let (node, log) = core.node().zip(core.formats().log()).ok_or(RETRY_PAUSE)?;
 
     let mut agreed = bytes::BytesMut::new();
@@ -114,7 +111,11 @@ pub(super) async fn log_timer(
 
     let now_us = core.now_us().max(period.map_or(0, |period| period.start_us));
     let payload = LogPayload::timer(now_us, &agreed, log.generation, period);
-    node.propose(payload).await.or(Err(RETRY_PAUSE))?.committed().await.or(Err(RETRY_PAUSE))?;
+    match log_entry(core, &node, Access::Write, payload, ()).await {
+        Ok(proposal) => proposal.committed().await.or(Err(RETRY_PAUSE))?,
+        Err(GroupRequestError::Propose(_)) => return Err(RETRY_PAUSE),
+        Err(_) => return Err(NOT_YET_PAUSE),
+    };
 
     let is_applied =
         core.formats().log().is_some_and(|current| current.generation == log.generation);

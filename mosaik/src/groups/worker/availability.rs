@@ -8,6 +8,7 @@ use super::{
 };
 use crate::{
     groups::{
+        Access,
         consensus::{
             formation::{Formation, wanted_voters},
             raft::{RaftView, Role},
@@ -18,7 +19,7 @@ use crate::{
             status::Unready,
         },
         member::{
-            caller::LeaderStatus,
+            condition::{LeaderStatus, Presence},
             results::{CLOSED, ResultsState},
             staleness::was_current,
         },
@@ -69,12 +70,16 @@ impl Availability<'_> {
             && active.is_current()
             && !self.cx.core.results().read(ResultsState::is_closed)
             && self.missing_voters(&view).is_none();
-        let is_serving = in_touch && leader.is_some() && allowed && !active.is_behind(self.peers);
-        let online = is_serving && !flags.outdated;
-        let is_upgraded = online && self.cx.core.formats().is_upgraded();
+        let is_present = in_touch && leader.is_some() && allowed && !active.is_behind(self.peers);
+        let presence = match (is_present, flags.outdated) {
+            (false, _) => Presence::Offline,
+            (true, true) => Presence::Outdated,
+            (true, false) => Presence::Online,
+        };
+        let is_upgraded = presence == Presence::Online && self.cx.core.formats().is_upgraded();
 
         let founded_ms = active.id().founded_ms();
-        LeaderStatus { leader, term: view.term, founded_ms, online, is_serving, is_upgraded }
+        LeaderStatus { leader, term: view.term, founded_ms, presence, is_upgraded }
     }
 
     /// Publishes the reason why this member cannot serve. Returns true if that reason can end
@@ -82,7 +87,7 @@ impl Availability<'_> {
     pub(super) fn publish_health(&self, outage: Option<String>) -> bool {
         // A member that waits for a migration must be ready, or no further node would be upgraded.
         let health = self.cx.core.health();
-        let is_online = self.cx.core.leader_status().borrow().is_serving;
+        let follows_log = self.cx.core.serves(Access::LogEntry);
         let name = self.cx.name();
         let is_awaited = health.is_awaited();
         let is_new = health.age() < STARTUP_LIMIT;
@@ -94,14 +99,14 @@ impl Availability<'_> {
             _ if lags => Some(Unready::Lagging(format!(
                 "{name} lags behind its leader by more than `query_timeout`; give this node a faster link, disk or processor"
             ))),
-            Some(active) if is_online && is_awaited => self
+            Some(active) if follows_log && is_awaited => self
                 .waiting_reason(active, is_new)
                 .map(|reason| Unready::Waiting(format!("{name} {reason}"))),
-            _ if is_online => None,
+            _ if follows_log => None,
             _ if conflict.is_some_and(KeyConflict::lacks_majority) => {
                 Some(Unready::OutdatedKey(self.outdated_key_reason()))
             }
-            _ => self.offline_reason(outage),
+            _ => Some(self.offline_reason(outage)),
         };
 
         if let Some(Unready::Waiting(reason)) = &mut unready
@@ -113,9 +118,9 @@ impl Availability<'_> {
             );
         }
 
-        health.set(unready);
+        self.cx.core.set_unready(unready);
 
-        lags || is_awaited && is_new && self.cx.core.unready().is_some()
+        lags || is_awaited && is_new && health.unready().is_some()
     }
 
     /// Returns true if a strong read would time out while it waits for the commands that this member lacks.
@@ -189,16 +194,14 @@ impl Availability<'_> {
             .then_some("needs this node as a voter, which it is not yet")
     }
 
-    /// Returns the reason why this member is not online; `None` if it waits for its migration.
-    fn offline_reason(&self, outage: Option<String>) -> Option<Unready> {
+    /// Returns the reason why this member is offline.
+    fn offline_reason(&self, outage: Option<String>) -> Unready {
         let name = self.cx.name();
         if self.active.is_some_and(|active| active.view().is_stalled) {
-            return Some(Unready::Waiting(format!(
-                "{name} waits for `apply` to return, or a query"
-            )));
+            return Unready::Waiting(format!("{name} waits for `apply` to return, or a query"));
         }
         if self.cx.core.results().read(ResultsState::is_closed) {
-            return Some(Unready::Waiting(format!("{name} {CLOSED}")));
+            return Unready::Waiting(format!("{name} {CLOSED}"));
         }
 
         let has_leader = self.peers.statuses().values().any(|status| status.leading);
@@ -211,7 +214,7 @@ impl Availability<'_> {
             let refusal = format!("{name} {refusal}");
             // A member that has merely lost its quorum or its writers fits its group.
             let fits = !is_twin && (self.active.is_some() || self.was_member);
-            return Some(if fits { Unready::Waiting(refusal) } else { Unready::Refused(refusal) });
+            return if fits { Unready::Waiting(refusal) } else { Unready::Refused(refusal) };
         }
 
         let is_refused = candidates.iter().any(|peer| self.cx.bonds.was_refused_by(peer))
@@ -221,7 +224,7 @@ impl Availability<'_> {
             "{name} is refused by its other members: rotated keys differ, or one side lacks the other's tickets"
         );
 
-        Some(Unready::Waiting(match outage {
+        Unready::Waiting(match outage {
             // A member that is leaving refuses bonds too.
             Some(outage) if is_refused => {
                 format!("{refusal}. If they have stopped since: {outage}")
@@ -235,8 +238,13 @@ impl Availability<'_> {
                 format!("{name} has fewer voters than this node's quorum; start more members")
             }
             None if has_leader => format!("{name} has not caught up with its leader yet"),
+            None if self.active.is_some_and(|active| active.leads() && active.flags().open) => {
+                format!(
+                    "{name} is led by this node, but its voters have not responded in time; check the load and the links of all"
+                )
+            }
             None => format!("{name} has no leader yet"),
-        }))
+        })
     }
 
     /// Returns true if half of the writers have left for a later key. This one may have a quorum without them.

@@ -54,14 +54,6 @@ impl WorkerContext {
         self.core.formats().log().map_or_else(|| self.config().formats.own.clone(), |log| log.base)
     }
 
-    pub(super) fn is_online(&self) -> bool {
-        self.core.leader_status().borrow().online
-    }
-
-    pub(super) fn awaits_restore(&self) -> bool {
-        self.core.upkeep().awaits_restore()
-    }
-
     pub(super) fn is_bonded(&self, member: &MemberId) -> bool {
         self.bonds.member(member).is_some()
     }

@@ -419,7 +419,7 @@ impl Worker {
         if absent == 0 {
             return format!("set `expected_founders` to at least {seen} on each, or stop some");
         }
-        if self.cx.awaits_restore() {
+        if self.cx.core.awaits_restore() {
             return format!(
                 "{absent} of them are not connected, and count until a dial has failed"
             );

@@ -395,7 +395,7 @@ impl Worker {
 
     /// Passes the dead peers that have not restarted to the formation.
     pub(super) async fn update_dead_peers(&mut self) {
-        let replaces_members = self.cx.awaits_restore() && self.raft.active().is_none();
+        let replaces_members = self.cx.core.awaits_restore() && self.raft.active().is_none();
         if self.dead_peers.is_empty() && !replaces_members {
             return;
         }

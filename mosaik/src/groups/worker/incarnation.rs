@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     groups::{
-        GroupEvent, MemberState,
+        Access, GroupEvent, MemberState,
         commands::applier::{IncarnationFlags, SessionOwners},
         consensus::{
             formation::{FormationProposal, FormationView, LoggedMembership},
@@ -175,7 +175,8 @@ impl ActiveIncarnation {
         let node = self.node.clone();
         let now = Instant::now();
         let led = peers.commands_of_leader(self.id()).unwrap_or(0);
-        let patience = if cx.is_online() { node.timing().election_max } else { Duration::ZERO };
+        let patience =
+            if cx.core.serves(Access::Call) { node.timing().election_max } else { Duration::ZERO };
         if !self.lag.is_lagging(node.applied().cursor.index().0, led, patience, now) {
             return self.lag.due().map(|due| due - now);
         }

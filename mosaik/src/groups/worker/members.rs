@@ -21,13 +21,13 @@ use super::{
 use crate::{
     discovery::{FAILURE_DOMAIN, credential::Verdict},
     groups::{
+        Access,
         consensus::{
             autopilot::{Action, AutopilotView, Member, VotingPreference},
             formation::Input,
             raft::{MemberProgress, MembershipConfig, RaftNode, Role},
         },
         health::event::{GroupEvent, MembershipReason},
-        member::upkeep::awaits_restore,
         types::{error::Error, ids::MemberId},
     },
     id::{PeerId, UniqueId},
@@ -168,7 +168,7 @@ impl Worker {
         let members = joiners.chain(known).collect();
 
         let mut joining = self.changes.joining().clone();
-        if awaits_restore(&self.cx.core) {
+        if !self.cx.core.serves(Access::WeakRead) {
             // An observer would show the empty state, and serve it to clients.
             joining.retain(|id| self.peers.preference(id) != Some(VotingPreference::Observer));
         }

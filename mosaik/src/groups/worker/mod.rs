@@ -97,7 +97,10 @@ use super::{
         ids::MemberId,
     },
 };
-use crate::{discovery::PeerDeltas, groups::commands::notices::encode_status};
+use crate::{
+    discovery::PeerDeltas,
+    groups::{Access, commands::notices::encode_status},
+};
 
 pub(crate) use self::{
     persistence::stored_format,
@@ -401,7 +404,7 @@ impl Worker {
         let is_final =
             |view: AutopilotView| self.changes.autopilot().is_stable(&view, Instant::now());
         is_healthy
-            && self.cx.is_online()
+            && self.cx.core.serves(Access::Call)
             && !self.evictions.has_callers()
             && !self.results.checkpoints.is_pending(&self.cx, active)
             && (active.is_following() || self.autopilot_view().is_some_and(is_final))
@@ -435,7 +438,7 @@ impl Worker {
         }
 
         let Some(active) = self.raft.active() else { return };
-        let is_online = self.cx.is_online();
+        let is_online = self.cx.core.serves(Access::Call);
         match Box::pin(self.upgrades.step(&self.cx, active, &self.peers)).await {
             UpgradeStep::Wait(None) => {}
             UpgradeStep::Wait(Some(until)) => self.ticks.within(until - Instant::now()),
@@ -492,7 +495,7 @@ impl Worker {
 
     /// Reports the current outage, if a report is due. Returns its warning for as long as it lasts.
     fn report_outage(&mut self) -> Option<String> {
-        if self.cx.is_online() {
+        if self.cx.core.serves(Access::Call) {
             // Observers leave the warning to the others.
             if !self.cx.core.is_observer()
                 && let Some(state) = self.cx.core.redundancy()

@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     groups::{
+        Access,
         commands::{
             notices::encode_status,
             requests::{MemberRequest, encode},
@@ -29,7 +30,7 @@ use crate::{
             raft::{ChangeError, RaftNode, Role},
         },
         member::{
-            caller::LeaderStatus,
+            condition::MemberCondition,
             state::{Operation, OperationRequest},
         },
         replica::format::HoldReason,
@@ -93,7 +94,7 @@ impl Worker {
 
         self.upgrades.request(&self.cx);
         self.cx.core.tasks().spawn("groups.upgrade", async move {
-            let mut seen = core.leader_status().subscribe();
+            let mut seen = core.conditions().subscribe();
             let upgraded = timeout(core.limit(), seen.wait_for(|seen| seen.is_upgraded)).await;
             let _ = done.send(upgraded.map(drop).map_err(|_| Error::Timeout));
         });
@@ -117,9 +118,10 @@ impl Worker {
 
         let core = self.cx.core.clone();
         self.cx.core.tasks().spawn("groups.recover", async move {
-            let mut seen = core.leader_status().subscribe();
-            let is_online =
-                |seen: &LeaderStatus| seen.online && !is_stranded(core.node().as_deref());
+            let mut seen = core.conditions().subscribe();
+            let is_online = |seen: &MemberCondition| {
+                seen.serves(Access::Call) && !is_stranded(core.node().as_deref())
+            };
             let online = timeout(RECOVERY, seen.wait_for(is_online)).await;
             let _ = done.send(online.map(drop).map_err(|_| Error::Timeout));
         });
@@ -135,7 +137,7 @@ impl Worker {
         let has_stored_log = self.persistence.log().is_some() || self.handover.is_retaining();
         !self.cx.core.reader().requires_raft()
             && !self.raft.active().is_some_and(votes)
-            && (!has_stored_log || self.cx.is_online())
+            && (!has_stored_log || self.cx.core.serves(Access::Call))
     }
 
     /// Returns true if the other voters that are bonded could not go on without this member's log.
@@ -219,7 +221,7 @@ impl Worker {
 
         let worker = self.cx.reports.clone();
         let limit = self.cx.core.limit();
-        let mut seen = self.cx.core.leader_status().subscribe();
+        let mut seen = self.cx.core.conditions().subscribe();
         let local = self.cx.core.local();
         self.cx.core.tasks().spawn("groups.transfer", async move {
             let result = match successor(&node, &voters).await {
@@ -229,8 +231,9 @@ impl Worker {
                 Some(to) => {
                     // Fails only if the worker has ended.
                     let _ = worker.send(WorkerTaskReport::BuildChange(to)).await;
-                    let has_taken_over =
-                        |seen: &LeaderStatus| seen.leader.is_some_and(|leader| to.is_of(&leader));
+                    let has_taken_over = |seen: &MemberCondition| {
+                        seen.leader.is_some_and(|leader| to.is_of(&leader))
+                    };
                     timeout(limit, seen.wait_for(has_taken_over))
                         .await
                         .map(drop)
@@ -243,7 +246,7 @@ impl Worker {
             if result.is_ok() {
                 // `Group::leader` lags behind the Raft node, and callers read it next.
                 let is_named =
-                    |seen: &LeaderStatus| seen.leader.is_some_and(|leader| leader != local);
+                    |seen: &MemberCondition| seen.leader.is_some_and(|leader| leader != local);
                 let _ = timeout(node.timing().election_max, seen.wait_for(is_named)).await;
             }
 

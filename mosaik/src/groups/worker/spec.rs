@@ -44,7 +44,7 @@ pub(super) fn formation(core: &MemberState, clock: &Clock) -> formation::Config 
     formation.expected_founders = config.expected_founders();
     formation.observer = core.is_observer();
     formation.reluctant = is_reluctant(config);
-    formation.awaits_restore = core.upkeep().awaits_restore();
+    formation.awaits_restore = core.awaits_restore();
     formation.is_on_disk = is_on_disk(config);
     formation.replays = config.replays();
     formation.timing = timing(config);

@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use super::{context::WorkerContext, peers::KnownPeers, spec};
 use crate::{
     discovery::{ExpectedPeer, SEARCH_LIMIT},
+    groups::Access,
     id::PeerId,
 };
 
@@ -57,7 +58,7 @@ impl StartupWait {
     }
 
     pub(super) fn update(&mut self, cx: &WorkerContext, peers: &KnownPeers) {
-        self.is_over = self.is_over || cx.is_online();
+        self.is_over = self.is_over || cx.core.serves(Access::Call);
         // Too few nodes can neither found nor reform a strict group.
         if self.is_over || cx.core.is_observer() || spec::strict(cx.config()) > Some(1) {
             self.expected = None;

@@ -175,7 +175,7 @@ pub(crate) async fn serve(parts: &mut WorkerParts) -> Result<(), FailureCause> {
                     tracing::error!(%group, %error, "the member is offline until it can store its log again");
                 }
                 let reason = format!("{} cannot store its log: {error}", core.config().title.name);
-                core.health().set(Some(Unready::Waiting(reason)));
+                core.set_unready(Some(Unready::Waiting(reason)));
             }
             Ok(WorkerExit::Refused(reason)) => {
                 Box::pin(worker.suspend()).await;

@@ -13,7 +13,7 @@ use tokio::{
 use super::Feed;
 use crate::{
     groups::{
-        BackupError, CallAbort, CallOutcome, Consistency, EncodedCall, KeptResponses, Kind,
+        Access, BackupError, CallAbort, CallOutcome, Consistency, EncodedCall, KeptResponses, Kind,
         MAX_COMMAND_BYTES, MemberState, OperateError, Operation,
         commands::{
             backup::{self, encode_backup},
@@ -259,7 +259,11 @@ async fn write(member: Arc<MemberState>, upload: DuplexStream) -> Result<Feed, I
         CallOutcome::Refused { refusal, .. } => {
             Err(failed(format!("nothing was written: {refusal}")))
         }
-        CallOutcome::Offline => Err(failed("the collection is offline; nothing was written")),
+        CallOutcome::Offline => {
+            let cause = member.refusal(Access::Write).map(|cause| format!(": {cause}"));
+            let cause = cause.unwrap_or_default();
+            Err(failed(format!("the collection is offline; nothing was written{cause}")))
+        }
         CallOutcome::Full { .. } => Err(failed(CommandRefusal::Full.message())),
         CallOutcome::Rejected { .. } | CallOutcome::Panicked { .. } => {
             Err(failed("the members refused it; nothing was written. The leader's log says why"))

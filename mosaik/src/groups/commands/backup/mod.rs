@@ -19,9 +19,8 @@ use self::{
 };
 use super::{proposer::log_backup_part, reads::catch_up_with_log, time_reset::continue_from};
 use crate::groups::{
-    Consistency, GroupCaller, GroupConfig, Index, MemberState, OperateError,
+    Access, Consistency, GroupCaller, GroupConfig, Index, MemberState, OperateError,
     consensus::raft::{RaftNode, transmission_limit},
-    member::upkeep::awaits_restore,
     replica::{
         format::{Format, LogFormats},
         state::{self, LogTime, Replica, ServiceState, StartState, retained::apply_log},
@@ -58,13 +57,13 @@ pub(crate) async fn encode_backup(
     }
     ensure_restored(core).map_err(BackupError::State)?;
 
-    let was_exact = core.results().is_exact();
+    let was_exact = core.serves(Access::OwnResults);
     let replacements = core.results().read(|state| state.confirmation.replacements());
     let snapshot = core.tasks().until_cancelled(encode_snapshot(core, consistency)).await;
     let snapshot = snapshot.ok_or(BackupError::GroupTerminated)??;
     let (index, version, state, has_services) =
         state::machine_state(&snapshot).map_err(|error| BackupError::State(error.to_string()))?;
-    if consistency == Consistency::Strong && !(was_exact && core.results().is_exact()) {
+    if consistency == Consistency::Strong && !(was_exact && core.serves(Access::OwnResults)) {
         verify_state(core, index, replacements).await?;
     }
 
@@ -125,7 +124,7 @@ async fn check_readable(
 /// Returns the encoded state in this program's types. A member that is offline returns its own copy.
 pub(crate) async fn own_state(core: &Arc<MemberState>) -> Result<Bytes, String> {
     let consistency =
-        if core.leader_status().borrow().online { Consistency::Strong } else { Consistency::Weak };
+        if core.serves(Access::Call) { Consistency::Strong } else { Consistency::Weak };
     let node = node_with(core, consistency).await.or(Err(NO_STATE))?;
     ensure_restored(core)?;
     let snapshot = node.encode_state().await.ok_or(NO_STATE)?.map_err(|error| error.to_string())?;
@@ -150,10 +149,7 @@ fn in_own_types(core: &GroupCaller, snapshot: &Bytes) -> Result<Bytes, String> {
 
 /// Fails while the group awaits its restore. Its backup would replace the file that it waits for.
 pub(crate) fn ensure_restored(core: &MemberState) -> Result<(), String> {
-    match awaits_restore(core) {
-        true => Err("the group is empty here, and waits for `mosaik restore`".into()),
-        false => Ok(()),
-    }
+    core.refusal(Access::WeakRead).map_or(Ok(()), Err)
 }
 
 /// Returns the format of a snapshot of this version, in a log that begins in `base`.
@@ -267,11 +263,11 @@ async fn replicate(
     })?;
 
     let applied = log_parts(core, node, backup, progress);
-    let mut seen = core.leader_status().subscribe();
+    let mut seen = core.conditions().subscribe();
     let term = node.current_view().term;
     tokio::select! {
         _ = timeout(core.limit() + transmission_limit(backup.size()), applied) => {}
-        _ = seen.wait_for(|seen| !seen.online || seen.term > term) => {}
+        _ = seen.wait_for(|seen| !seen.serves(Access::Call) || seen.term > term) => {}
     }
 
     match core.origin() {
@@ -318,7 +314,7 @@ async fn node_with(
         }
 
         let applied = || core.node().filter(|node| node.applied().entry.is_some());
-        core.leader_status().subscribe().wait_for(|_| applied().is_some()).await.ok()?;
+        core.conditions().subscribe().wait_for(|_| applied().is_some()).await.ok()?;
         applied()
     };
 

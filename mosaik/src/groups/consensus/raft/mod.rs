@@ -60,6 +60,7 @@ pub(crate) use limits::{RaftLimits, SNAPSHOT_LIMIT, SYNC_LIMIT, Timing, transmis
 #[cfg(test)]
 pub(crate) use membership::InitializeOutcome;
 pub(crate) use node::{NodeParts, RaftNode};
+pub(crate) use propose::ProposalHandle;
 pub(crate) use reform::InitialSnapshot;
 pub(crate) use replicated::{ReplicatedState, SnapshotSource, StateError};
 pub(crate) use snapshot::SnapshotPurpose;

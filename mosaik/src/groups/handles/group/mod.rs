@@ -97,7 +97,7 @@ impl<M: StateMachine> Group<M> {
     /// Returns the leader known to this member, which may be stale if it has lost contact.
     #[must_use]
     pub fn leader(&self) -> Option<PeerId> {
-        self.core().leader_status().borrow().leader
+        self.core().condition().leader
     }
 
     /// Returns true if this node is the leader, as far as it knows.

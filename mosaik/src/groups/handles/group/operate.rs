@@ -14,7 +14,9 @@ use crate::{
             time_reset,
         },
         member::{
-            caller::LeaderStatus, results::ResultsReport, state::Operation,
+            condition::{LeaderStatus, MemberCondition},
+            results::ResultsReport,
+            state::Operation,
             time::estimate::MAX_SLEWED,
         },
         replica::{format::UpgradeStatus, machine::StateMachine},
@@ -221,7 +223,7 @@ impl<M: StateMachine> Group<M> {
         F: FnMut(FencingToken) -> Fut,
         Fut: Future,
     {
-        let mut seen = self.core().leader_status().subscribe();
+        let mut seen = self.core().conditions().subscribe();
         let local = self.core().local();
         let ended = self.core().tasks().token().clone();
         if ended.is_cancelled() {
@@ -229,7 +231,7 @@ impl<M: StateMachine> Group<M> {
             return None;
         }
 
-        let leads = |seen: &LeaderStatus| seen.online && seen.leader == Some(local);
+        let leads = |seen: &MemberCondition| seen.leads(local);
         loop {
             let token = tokio::select! {
                 found = seen.wait_for(leads) => FencingToken::of(&*found.ok()?),

@@ -5,9 +5,9 @@ use futures::{Stream, stream};
 use super::{Group, sync::SyncFuture};
 use crate::{
     groups::{
-        handles::error::QueryError, member::committed::QueryResultAt,
-        member::upkeep::awaits_restore, replica::machine::StateMachine,
-        services::clients::query::strong, types::config::Consistency,
+        Access, handles::error::QueryError, member::committed::QueryResultAt,
+        replica::machine::StateMachine, services::clients::query::strong,
+        types::config::Consistency,
     },
     util::watching::{Watching, changes},
 };
@@ -50,7 +50,7 @@ impl<M: StateMachine> Group<M> {
         let shared = self.shared().clone();
         let started = match consistency {
             _ if shared.has_ended() => QueryProgress::Done(Err(QueryError::GroupTerminated)),
-            Consistency::Weak if awaits_restore(shared.core()) => {
+            Consistency::Weak if !shared.core().serves(Access::WeakRead) => {
                 QueryProgress::Done(Err(QueryError::Offline(query)))
             }
             Consistency::Weak => QueryProgress::Done(Ok(shared.query(query))),
@@ -130,6 +130,6 @@ impl<M: StateMachine> Group<M> {
         let core = self.core();
         let applied = changes(core.applied_watch().subscribe());
         // A new incarnation may have a different state at the same position.
-        stream::select(applied, changes(core.leader_status().subscribe()))
+        stream::select(applied, changes(core.conditions().subscribe()))
     }
 }

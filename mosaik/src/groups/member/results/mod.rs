@@ -13,9 +13,10 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
+use super::condition::{MemberCondition, Standing};
 use crate::{
     functions::Functions,
-    groups::replica::{config::GroupConfig, encoding::session_id::SessionId},
+    groups::{GroupCaller, replica::encoding::session_id::SessionId},
 };
 
 pub use self::report::ResultsReport;
@@ -31,10 +32,11 @@ pub(crate) use self::{
     succession::{Succession, SuccessionView, VoterResults},
 };
 
-/// Says whether a member may answer from its own state, and reaches the leader if it may not.
+/// Publishes how far a member's state is the acknowledged one, and reaches the leader if it is not.
 pub(crate) struct MemberResults {
     build_id: Arc<str>,
     state: watch::Sender<ResultsState>,
+    condition: watch::Sender<MemberCondition>,
     pub(crate) relay: LeaderRelay,
 }
 
@@ -85,6 +87,23 @@ impl ResultsState {
         }
     }
 
+    fn standing(&self) -> Standing {
+        #[cfg(any(test, feature = "faults"))]
+        if crate::test_hooks::faults::is_present(
+            crate::test_hooks::faults::Fault::AnswersUnconfirmed,
+        ) {
+            return Standing::Confirmed;
+        }
+
+        if self.shows_unconfirmed || self.is_stopping || self.confirmation.unconfirmed().is_some() {
+            Standing::Unconfirmed
+        } else if self.confirmation.runs_leading_build() {
+            Standing::Confirmed
+        } else {
+            Standing::Exact
+        }
+    }
+
     /// Returns true if a checkpoint has shown that the state which handles read is not the group's.
     pub(crate) fn shows_difference(&self) -> bool {
         self.shows_differing || self.confirmation.differs_at().is_some()
@@ -102,7 +121,8 @@ impl ResultsState {
 }
 
 impl MemberResults {
-    pub(crate) fn new(build_id: Arc<str>, config: &GroupConfig, functions: Functions) -> Self {
+    pub(crate) fn new(build_id: Arc<str>, caller: &GroupCaller, functions: Functions) -> Self {
+        let config = caller.config();
         let build = match config.is_collection() {
             true => Build::default(),
             false => {
@@ -112,7 +132,8 @@ impl MemberResults {
 
         let confirmation = Confirmation::new(build, Provenance::default());
         let state = watch::Sender::new(ResultsState { confirmation, ..ResultsState::default() });
-        Self { build_id, state, relay: LeaderRelay::new(functions) }
+        let condition = caller.condition.clone();
+        Self { build_id, state, condition, relay: LeaderRelay::new(functions) }
     }
 
     /// Begins to follow a new replica.
@@ -148,6 +169,7 @@ impl MemberResults {
         self.state.send_if_modified(|state| {
             let before = watched(state);
             output = Some(change(state));
+            self.publish(state);
             before != watched(state)
         });
         output.expect("the closure has run")
@@ -155,34 +177,24 @@ impl MemberResults {
 
     /// See [`Confirmation::on_commands`].
     pub(crate) fn on_commands(&self, last: crate::groups::Index) {
-        self.state.send_if_modified(|state| state.confirmation.on_commands(last));
+        self.state.send_if_modified(|state| {
+            let has_changed = state.confirmation.on_commands(last);
+            self.publish(state);
+            has_changed
+        });
     }
 
     pub(crate) fn subscribe(&self) -> watch::Receiver<ResultsState> {
         self.state.subscribe()
     }
 
-    /// Returns true if the member may pass on the responses that it has computed so far.
-    pub(crate) fn is_exact(&self) -> bool {
-        self.answers(|state| state.unconfirmed().is_none())
-    }
-
-    /// Returns true if the member may answer from its state. Check before and after reading that.
-    pub(crate) fn is_confirmed(&self) -> bool {
-        self.answers(Confirmation::is_confirmed)
-    }
-
-    fn answers(&self, is_met: fn(&Confirmation) -> bool) -> bool {
-        #[cfg(any(test, feature = "faults"))]
-        if crate::test_hooks::faults::is_present(
-            crate::test_hooks::faults::Fault::AnswersUnconfirmed,
-        ) {
-            return true;
+    /// It runs under the state's lock. So the condition has changed before the applier goes on, and no
+    /// earlier standing can overwrite a later one.
+    fn publish(&self, state: &ResultsState) {
+        let standing = state.standing();
+        if self.condition.borrow().standing != standing {
+            self.condition.send_modify(|known| known.standing = standing);
         }
-
-        self.read(|state| {
-            is_met(&state.confirmation) && !state.shows_unconfirmed && !state.is_stopping
-        })
     }
 
     pub(crate) fn report(&self) -> ResultsReport {

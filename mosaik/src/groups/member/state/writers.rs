@@ -12,8 +12,11 @@ use crate::groups::{
         raft::RaftNode,
     },
     health::event::GroupEvent,
-    member::{caller::LeaderStatus, staleness::record_freshness},
-    replica::state::StateOrigin,
+    member::{
+        condition::{Access, Content, LeaderStatus, Presence},
+        staleness::record_freshness,
+    },
+    replica::state::{OperatorMarks, StateOrigin},
     types::log_end::LogEndTracker,
 };
 
@@ -48,16 +51,17 @@ impl MemberWriter {
 
     /// Publishes the status that the application sees, and emits events for its changes.
     pub(crate) fn set_leader_status(&self, now: LeaderStatus) {
-        if !now.online {
+        if now.presence != Presence::Online {
             record_freshness(&self.0);
         }
-        let before = self.0.leader_status.send_replace(now);
+        let before = self.0.condition();
+        self.0.condition.send_modify(|known| known.status = now);
         self.0.counts.record_status_change(&before, &now);
 
         if before.leader != now.leader || before.leader.is_some() && before.term != now.term {
             self.0.emit(GroupEvent::LeaderChanged { leader: now.leader, term: now.term });
         }
-        match (before.online, now.online) {
+        match (before.serves(Access::Call), self.0.serves(Access::Call)) {
             (false, true) => self.0.emit(GroupEvent::Online),
             (true, false) => self.0.emit(GroupEvent::Offline),
             _ => {}
@@ -93,9 +97,21 @@ impl AppliedWriter {
         self.0.applied.send_if_modified(change);
     }
 
-    pub(crate) fn set_origin(&self, origin: StateOrigin) {
+    /// Publishes the beginning of the state, and the marks that scrubs and freezes have left in it.
+    pub(crate) fn set_content(&self, origin: StateOrigin, marks: OperatorMarks) {
         if self.0.origin() != origin {
             self.0.origin.store(Arc::new(origin));
+        }
+        self.0.upkeep.marks.send_if_modified(|known| std::mem::replace(known, marks) != marks);
+
+        let before = self.0.condition().content;
+        let content = match before {
+            Content::AwaitsRestore if origin.is_new() => before,
+            _ if marks.is_frozen => Content::Frozen,
+            _ => Content::Open,
+        };
+        if content != before {
+            self.0.condition.send_modify(|known| known.content = content);
         }
     }
 }

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     groups::{
-        Index, MemberState, StateMachine,
+        Access, Index, MemberState, StateMachine,
         commands::{
             reads::{ReadBarrier, catch_up},
             request_error::GroupRequestError,
@@ -109,7 +109,7 @@ impl ReadEvaluator {
     /// Returns the types in which this member takes encoded reads. An unconfirmed member takes none.
     pub(super) fn read_types(&self, core: &MemberState) -> Option<ReadTypes> {
         let binding = core.formats().log()?.binding;
-        if !core.results().is_confirmed() || binding.is_partial {
+        if !core.serves(Access::OwnState) || binding.is_partial {
             return None;
         }
 

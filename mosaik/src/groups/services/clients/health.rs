@@ -135,6 +135,7 @@ impl ClientHealth {
         let config = self.core.config();
         let reason = format!("{} {error}", config.title.name);
         self.meter.failures.count(error.label());
+        self.core.set_offline_cause(Some(reason.clone()));
 
         self.update(|state| {
             let (since, is_logged) = state.outage.get_or_insert((Instant::now(), false));

@@ -7,7 +7,7 @@ use tokio::time::timeout;
 
 use super::{ClientHandle, ReadError};
 use crate::{
-    groups::{GroupCaller, MemberState, commands::reads::catch_up},
+    groups::{Access, GroupCaller, MemberState, commands::reads::catch_up},
     schema::Sent,
 };
 
@@ -22,18 +22,18 @@ pub(crate) fn poll_limit(core: &GroupCaller) -> Duration {
 /// Waits a while for `has_news`. Returns `None` if the member is offline, and so may lack some.
 pub(crate) async fn wait_for_news(core: &MemberState, has_news: impl Fn() -> bool) -> Option<()> {
     let mut applied = core.applied_watch().subscribe();
-    let mut seen = core.leader_status().subscribe();
-    let is_online = async {
+    let mut seen = core.conditions().subscribe();
+    let is_served = async {
         while !has_news() {
             tokio::select! {
                 _ = applied.changed() => {}
-                _ = seen.wait_for(|seen| !seen.online) => return false,
+                _ = seen.wait_for(|seen| !seen.serves(Access::Subscription)) => return false,
             }
         }
         true
     };
 
-    timeout(WAIT, is_online).await.unwrap_or(true).then_some(())
+    timeout(WAIT, is_served).await.unwrap_or(true).then_some(())
 }
 
 /// Waits a while until the member has all acknowledged commands. Returns `None` if it has not.
@@ -111,7 +111,7 @@ async fn serve_when_online<Req: Clone, Res, Fut: Future<Output = Option<Res>>>(
     loop {
         match serve(request.clone()).await {
             Some(response) => return response,
-            None => core.online().await,
+            None => core.until_served(Access::Subscription).await,
         }
     }
 }

@@ -16,7 +16,7 @@ use super::{
     query_times::{QueryThread, QueryTimes, choose_thread, run_blocking},
 };
 use crate::groups::{
-    GroupConfig,
+    Access, GroupConfig,
     commands::reads::catch_up,
     member::{committed::QueryResultAt, typed::TypedMember},
     replica::machine::StateMachine,
@@ -95,8 +95,8 @@ pub(crate) async fn strong<M: StateMachine>(
             let caught_up = timeout(time_left(QueryTimeout::CatchUp)?, catch_up(core)).await;
             let Ok(Some(caught_up)) = caught_up else { return Err(QueryTimeout::CatchUp) };
 
-            let is_confirmed = core.results().is_confirmed();
-            if !is_confirmed {
+            let answers_itself = core.serves(Access::OwnState);
+            if !answers_itself {
                 let relayed = Box::pin(call_leader(core, MEMBER_QUERIES, query.clone(), limit));
                 match timeout(time_left(QueryTimeout::Relay)?, relayed).await {
                     Ok(Ok((result, index))) => return Ok(QueryResultAt::new(result, index)),
@@ -113,7 +113,7 @@ pub(crate) async fn strong<M: StateMachine>(
                     .await
                     .ok_or(QueryTimeout::Start)?;
                 if caught_up.covers(core, result.state_position())
-                    && core.results().is_confirmed() == is_confirmed
+                    && core.serves(Access::OwnState) == answers_itself
                 {
                     return Ok(result);
                 }

@@ -13,10 +13,10 @@ use super::{
 };
 use crate::{
     groups::{
-        MemberState, RequestRefusal,
+        Access, MemberState, RequestRefusal,
         commands::{applier::ReplicaApplier, request_error::GroupRequestError},
         consensus::raft::transmission_limit,
-        member::{caller::LeaderStatus, calls::SLOW_COMMIT},
+        member::{calls::SLOW_COMMIT, condition::MemberCondition},
         replica::{encoding::session_id::SessionId, state::ApplyOutcome},
         types::index::Term,
     },
@@ -42,7 +42,7 @@ pub(crate) async fn call_leader<Req: Sent, Res: Sent>(
     request: Req,
     limit: Duration,
 ) -> Result<Res, RelayError> {
-    let seen = core.leader_status().subscribe();
+    let seen = core.conditions().subscribe();
     let leader = seen.borrow().leader.filter(|leader| *leader != core.local());
     let Some(leader) = leader else { return Err(unavailable().await) };
 
@@ -58,7 +58,7 @@ pub(crate) async fn call_leader<Req: Sent, Res: Sent>(
     Err(relay_error(core, name, leader, error).await)
 }
 
-async fn leader_changed(mut seen: watch::Receiver<LeaderStatus>, leader: PeerId) {
+async fn leader_changed(mut seen: watch::Receiver<MemberCondition>, leader: PeerId) {
     let _ = seen.wait_for(|seen| seen.leader != Some(leader)).await;
 }
 
@@ -94,7 +94,7 @@ pub(super) async fn probe(core: &MemberState, term: Term) -> Option<ClientRespon
         return None;
     }
     let node = core.node()?;
-    let mut seen = core.leader_status().subscribe();
+    let mut seen = core.conditions().subscribe();
     let leader = node.current_view().leader?;
     core.bond_with(&leader)?;
 
@@ -164,7 +164,7 @@ async fn complete(core: &MemberState, session: SessionId, first: u64, last: u64)
         last,
     };
 
-    let outcomes = if core.results().is_exact() {
+    let outcomes = if core.serves(Access::OwnResults) {
         match recall(core, core.local(), request).await {
             Ok(outcomes) => outcomes,
             Err(error) => {

@@ -16,10 +16,13 @@ use super::{
 use crate::{
     functions::Functions,
     groups::{
-        CallOutcome, GroupCaller, GroupKey,
+        Access, CallOutcome, GroupCaller, GroupKey,
         commands::proposer::expire_calls,
         consensus::raft::transmission_limit,
-        member::calls::{Batch, BatchSender, SLOW_COMMIT, send_batches},
+        member::{
+            calls::{Batch, BatchSender, SLOW_COMMIT, send_batches},
+            condition::Presence,
+        },
         replica::{
             format::{FormatId, ResponseTranslation},
             state::{ApplyOutcome, ApplyOutcomeKind, MAX_RESPONSES},
@@ -147,9 +150,10 @@ impl ClientSender {
             if let Some(error) = &error {
                 connection.health.on_failure(error);
             }
-            let is_online = error.is_none();
-            core.set_client_online(is_online);
-            if is_online {
+            core.set_client_presence(
+                error.as_ref().map_or(Presence::Online, |_| Presence::Offline),
+            );
+            if error.is_none() {
                 backoff.reset();
                 continue;
             }
@@ -388,7 +392,7 @@ impl<'a> BatchSender for SessionSender<'a> {
             self.leader.format.refusal.is_none()
                 && !self.leader.format.may_refuse()
                 && (self.leader.leads() || searched_at.elapsed() < DETOUR)
-                && connection.core.leader_status().borrow().online
+                && connection.core.serves(Access::Call)
                 && !connection.health.is_refused()
         };
         match self.sent_below {

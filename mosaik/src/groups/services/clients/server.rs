@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    ops::Range,
     sync::{Arc, Weak},
 };
 
@@ -23,11 +22,10 @@ use crate::{
     eligibility::{Require, Requirements},
     functions::{CallContext, Functions, UnlistedOptions},
     groups::{
-        GroupConfig, MAX_COMMAND_BYTES, MemberState, Quorum, StateMachine,
+        Access, GroupConfig, MAX_COMMAND_BYTES, MemberRefusal, MemberState, Quorum, StateMachine,
         commands::{
-            acceptance::{accept_client_run, accept_run},
+            acceptance::{RunCaller, log_entry, log_run},
             cursor_tickets::may_change_cursors,
-            key_limits::prepare_for_keys,
             request_error::GroupRequestError,
             service::{UncommittedLimit, parse_run},
         },
@@ -37,7 +35,10 @@ use crate::{
             typed::TypedMember,
         },
         replica::{
-            encoding::{run::RunBuilder, session_id::SessionId},
+            encoding::{
+                run::{EncodedRun, RunBuilder},
+                session_id::SessionId,
+            },
             format::{Format, FormatId},
             state::{ApplyOutcomeKind, Control, LogPayload},
         },
@@ -249,10 +250,10 @@ fn status(
     evaluator: &ReadEvaluator,
     known: Option<FormatId>,
 ) -> Option<ServingStatus> {
-    let seen = *core.leader_status().borrow();
-    if !seen.is_serving {
-        return None;
-    }
+    let seen = core.condition();
+    seen.check(Access::LogEntry).ok()?;
+    // An unconfirmed member passes queries to the leader, but not the reads of a collection.
+    let read = if core.collection().is_some() { Access::Replica } else { Access::StrongRead };
 
     let log = core.formats().log()?;
     let agreed = &log.binding.agreed;
@@ -261,11 +262,7 @@ fn status(
         term: seen.term,
         incarnation: core.node()?.incarnation(),
         is_strict: core.config().quorum != Quorum::Elastic,
-        // An unconfirmed member passes queries to the leader, but not the reads of a collection.
-        can_read: seen.online
-            && !core.upkeep().awaits_restore()
-            && !log.binding.is_partial
-            && (core.collection().is_none() || core.results().is_confirmed()),
+        can_read: seen.serves(read) && !log.binding.is_partial,
         generation: log.generation,
         format: (known != Some(log.binding.agreed_id)).then(|| agreed.encode()),
         read_types: evaluator.read_types(core),
@@ -400,29 +397,32 @@ async fn log_request(
 
     let session = session_id(&client, nonce);
     let logged = match run.map(parse_run).transpose()? {
-        None => {
-            let open = Control::OpenClientSession { session, peer: client };
-            let payload = LogPayload::control(core.now_us(), &open);
-            log(core, &node, uncommitted, (session, 0..0), payload)
-                .await
-                .map(|_| ClientResponse::Opened)
-        }
-        Some((named, _)) if named != session => return Err(RequestRefusal::ForeignCaller.into()),
-        Some((_, run)) => {
-            if run.has_keys() {
-                Box::pin(prepare_for_keys(core, &node)).await?;
-            }
-            let calls =
-                run.view().map_or(0..0, |view| view.first..view.first + view.calls.count() as u64);
-            let payload = accept_client_run(core, client, &run)?.payload;
-            log(core, &node, uncommitted, (session, calls), payload).await
-        }
+        None => open_session(core, &node, uncommitted, session, client).await,
+        Some((named, _)) if named != session => Err(RequestRefusal::ForeignCaller.into()),
+        Some((_, run)) => commit_run(core, &node, uncommitted, (session, client), run).await,
     };
 
-    Ok(logged.unwrap_or_else(|error| {
-        error.report(core, Some(client));
-        ClientResponse::Interrupted
-    }))
+    match logged {
+        Ok(_) | Err(GroupRequestError::Refused(_)) => logged,
+        Err(error) => {
+            error.report(core, Some(client));
+            Ok(ClientResponse::Interrupted)
+        }
+    }
+}
+
+async fn open_session(
+    core: &MemberState,
+    node: &RaftNode,
+    uncommitted: &UncommittedLimit,
+    session: SessionId,
+    client: PeerId,
+) -> Result<ClientResponse, GroupRequestError> {
+    let permit = uncommitted.reserve(0).await?;
+    let open = Control::OpenClientSession { session, peer: client };
+    let payload = LogPayload::control(core.now_us(), &open);
+    log_entry(core, node, Access::LogEntry, payload, permit).await?.committed().await?;
+    Ok(ClientResponse::Opened)
 }
 
 /// At the leader: commits as many of these commands as fit one log entry, with `caller` as their client.
@@ -431,8 +431,9 @@ pub(crate) async fn execute_as(
     caller: PeerId,
     commands: &[Bytes],
 ) -> Result<(), GroupRequestError> {
-    if core.upkeep().is_frozen() {
-        return Err(RequestRefusal::Frozen.into());
+    match core.condition().check(Access::Write) {
+        Err(MemberRefusal::Frozen) => return Err(RequestRefusal::Frozen.into()),
+        checked => checked?,
     }
     let (node, log) =
         core.node().zip(core.formats().log()).ok_or(GroupRequestError::NOT_SERVING)?;
@@ -457,7 +458,8 @@ pub(crate) async fn execute_as(
 
     let open = Control::OpenClientSession { session, peer: caller };
     node.propose(LogPayload::control(core.now_us(), &open)).await?;
-    node.propose(accept_run(core, caller, &run.finish())?.payload).await?.committed().await?;
+    let logged = log_run(core, &node, RunCaller::Member(caller), &run.finish(), ()).await?;
+    logged.proposal.committed().await?;
     Ok(())
 }
 
@@ -483,22 +485,24 @@ fn forwarded(
 }
 
 fn leading_node(core: &MemberState, incarnation: IncarnationId) -> Option<Arc<RaftNode>> {
-    let seen = *core.leader_status().borrow();
-    let leads = seen.is_serving && seen.leader == Some(core.local());
+    let seen = core.condition();
+    let leads = seen.serves(Access::LogEntry) && seen.leader == Some(core.local());
     core.node().filter(|node| leads && node.incarnation() == incarnation)
 }
 
-/// Commits an entry, and returns the outcomes of these calls of a session.
-async fn log(
+/// Commits a client's run, and returns the outcomes of its calls.
+async fn commit_run(
     core: &MemberState,
     node: &RaftNode,
     uncommitted: &UncommittedLimit,
-    (session, calls): (SessionId, Range<u64>),
-    payload: LogPayload,
+    (session, client): (SessionId, PeerId),
+    run: EncodedRun,
 ) -> Result<ClientResponse, GroupRequestError> {
-    let permits = uncommitted.reserve(&payload).await?;
+    let calls = run.view().map_or(0..0, |view| view.first..view.first + view.calls.count() as u64);
+    let permits = uncommitted.reserve(run.bytes().len()).await?;
     let collector = core.monitors().client_outcomes.collect(session);
-    let last = node.propose_holding(payload, permits).await?.committed().await?.index();
+    let logged = log_run(core, node, RunCaller::Client(client), &run, permits).await?;
+    let last = logged.proposal.committed().await?.index();
 
     let mut outcomes = Vec::new();
     let mut bytes = 0;
@@ -522,8 +526,6 @@ async fn log(
         outcomes.push((outcome, id));
     }
 
-    if !core.results().is_exact() {
-        return Err(GroupRequestError::NOT_SERVING);
-    }
+    core.condition().check(Access::OwnResults)?;
     Ok(ClientResponse::Outcomes(last, outcomes))
 }

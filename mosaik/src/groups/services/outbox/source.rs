@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{
     groups::{
-        GroupConfig, MemberState, StateMachineMessage, Term,
+        Access, GroupConfig, MemberState, StateMachineMessage, Term,
         replica::{
             format::MAX_FORMAT_BYTES,
             outbox::{ClaimStatus, Keep, Offset, Outbox, command::OutboxAddress},
@@ -260,7 +260,7 @@ impl<S: OutboxItem> OutboxSource<S> {
 
         let keep = keep.to_vec();
         run_on_leader(&core.clone(), "groups.outbox", move || {
-            let term = core.leader_status().borrow().term;
+            let term = core.condition().term;
             self.leases.lock().begin_term(term, Instant::now());
             Trimmer::new(core.clone(), self.clone(), OutboxRetention::new(&keep))
         });
@@ -314,8 +314,8 @@ impl<S: OutboxItem> OutboxSource<S> {
     /// Passes a request to the leader's table. Returns `None` while there is no leader.
     pub(super) async fn lease(self, request: LeaseRequest) -> Option<bool> {
         let core = self.core.upgrade()?;
-        let status = *core.leader_status().borrow();
-        if status.online && status.leader == Some(core.local()) {
+        let status = core.condition();
+        if status.leads(core.local()) {
             let started = core
                 .service::<Outboxes>()
                 .all()
@@ -361,9 +361,9 @@ impl<S: OutboxItem> OutboxSource<S> {
     /// Waits a while for items. Returns `None` if the member is offline, and so may lack some.
     pub(super) async fn read(&self, request: OutboxRead) -> Option<OutboxBatch<S::Value>> {
         let core = self.core.upgrade()?;
-        if core.results().is_confirmed() {
+        if core.serves(Access::OwnState) {
             let batch = self.read_own(request.clone()).await;
-            if core.results().is_confirmed() {
+            if core.serves(Access::OwnState) {
                 return batch;
             }
         }

@@ -30,7 +30,7 @@ use crate::{
     discovery::{Discovery, PeerDelta, PeerDeltas},
     functions::Functions,
     groups::{
-        FailureCause, GroupCaller, MemberState, Operation,
+        Access, FailureCause, GroupCaller, MemberState, Operation,
         member::{meter::Meter, served_readers::MAX_READERS},
         types::ids::IncarnationId,
         worker::{self, WorkerParts},
@@ -125,7 +125,7 @@ async fn withdraw(
     let mut stays = last_tail == TailEnd::Refused;
     while stays {
         sleep(RETRY).await;
-        stays = core.leader_status().borrow().is_serving;
+        stays = core.serves(Access::LogEntry);
     }
 
     let mut pauses = Backoff::new(RETRY / 32, RETRY);
@@ -191,15 +191,14 @@ impl AnnouncedMembers {
             |members: &Self| members.started_at.len() < enough(members.core.discovery()) / 2;
         loop {
             self.until(is_too_few).await;
-            let _ =
-                self.core.leader_status().subscribe().wait_for(|status| status.is_serving).await;
+            self.core.until_served(Access::LogEntry).await;
 
             let peers = self.core.discovery().catalog().signed_peers_count();
             let turn = self.core.random().below(peers + 1);
             sleep(JOIN_SPREAD * u32::try_from(turn).unwrap_or(u32::MAX)).await;
 
             self.refresh();
-            if is_too_few(self) && self.core.leader_status().borrow().is_serving {
+            if is_too_few(self) && self.core.serves(Access::LogEntry) {
                 return;
             }
         }

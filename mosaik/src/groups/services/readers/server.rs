@@ -10,7 +10,7 @@ use super::protocol::{
 };
 use crate::{
     groups::{
-        MemberState, RequestRefusal,
+        Access, MemberState, RequestRefusal,
         commands::request_error::GroupRequestError,
         consensus::{
             bonds::Agreement,
@@ -19,7 +19,6 @@ use crate::{
         member::{
             served_readers::{KEEP_FOR, MAX_READERS, WAIT},
             staleness::staleness,
-            upkeep::awaits_restore,
         },
         services::clients::{ClientAccess, wait_until_current},
         worker::agreement,
@@ -174,12 +173,7 @@ async fn respond(
 /// Returns the Raft node of a member that is online and confirmed, and holds all of the agreed format.
 fn serving_node(core: &MemberState) -> Option<Arc<RaftNode>> {
     let is_whole = !core.formats().log()?.binding.is_partial;
-    let node = core.node()?;
-    let can_serve = is_whole
-        && !awaits_restore(core)
-        && core.results().is_confirmed()
-        && core.leader_status().borrow().online;
-    can_serve.then_some(node)
+    core.node().filter(|_| is_whole && core.serves(Access::Replica))
 }
 
 async fn start(
@@ -234,20 +228,17 @@ async fn entries(
     is_current: bool,
 ) -> Option<TailResponse> {
     let received_at = Instant::now();
-    let mut seen = core.leader_status().subscribe();
+    let mut seen = core.conditions().subscribe();
     if !is_current {
         // Otherwise all readers would search the members during each election.
-        let is_online = matches!(timeout(WAIT, seen.wait_for(|seen| seen.online)).await, Ok(Ok(_)));
-        if !is_online {
-            return None;
-        }
+        timeout(WAIT, core.until_served(Access::Call)).await.ok()?;
     } else if let Some(node) =
         serving_node(core).filter(|node| node.incarnation() == from.incarnation)
     {
         let mut applied = node.applied_watch();
         tokio::select! {
             _ = applied.wait_for(|applied| applied.entry >= Some(from.index)) => {}
-            _ = seen.wait_for(|seen| !seen.online) => {}
+            _ = seen.wait_for(|seen| !seen.serves(Access::Replica)) => {}
             () = sleep(WAIT) => {}
         }
     }

@@ -5,11 +5,16 @@ use std::{convert::Infallible, future::pending};
 use tokio::time::{Instant, sleep_until};
 
 use crate::groups::{
+    Access,
     health::{
         outage::{Outage, OutageWatch},
         status::Unready,
     },
-    member::{caller::LeaderStatus, staleness::record_current, state::MemberWriter},
+    member::{
+        condition::{LeaderStatus, Presence},
+        staleness::record_current,
+        state::MemberWriter,
+    },
 };
 
 /// A reader is online while it has all that an online member has applied, or had it within a lease.
@@ -37,11 +42,11 @@ impl TailStatus {
         self.stale_since = None;
         self.is_failing = false;
         self.outages.recovered();
-        if let Some(at) = current_at.filter(|_| status.online) {
+        if let Some(at) = current_at.filter(|_| status.presence == Presence::Online) {
             record_current(self.writer.member(), at);
         }
         self.writer.set_leader_status(status);
-        self.writer.member().health().set(None);
+        self.writer.member().set_unready(None);
     }
 
     pub(super) fn set_stale(&mut self, is_failing: bool) {
@@ -55,7 +60,7 @@ impl TailStatus {
         let core = self.writer.member();
         let config = core.config();
 
-        if core.leader_status().borrow().is_serving {
+        if core.serves(Access::LogEntry) {
             sleep_until(since + config.consensus().lease()).await;
             self.writer.set_leader_status(LeaderStatus::default());
         }
@@ -65,7 +70,7 @@ impl TailStatus {
             Some(outage) => outage.explain(&config.title, false, false),
             None => format!("{} has not caught up with its leader yet", config.title.name),
         };
-        core.health().set(Some(Unready::Waiting(reason.clone())));
+        core.set_unready(Some(Unready::Waiting(reason.clone())));
 
         loop {
             if let Some(outage) = self.outages.observe(outage, false, Instant::now()) {

@@ -13,7 +13,10 @@ use crate::{
         FailureCause, GroupEvent, LeaveReason, MemberState,
         commands::applier::ReplicaApplier,
         consensus::raft::{LogMark, LogPage, ReplicatedState, StateError},
-        member::{caller::LeaderStatus, state::MemberWriter},
+        member::{
+            condition::{LeaderStatus, Presence},
+            state::MemberWriter,
+        },
         replica::{
             format::Format,
             replay::HistorySummary,
@@ -339,8 +342,7 @@ impl LogTail {
                     leader: Some(leader),
                     term,
                     founded_ms: from.incarnation.founded_ms(),
-                    online: !flags.outdated,
-                    is_serving: true,
+                    presence: if flags.outdated { Presence::Outdated } else { Presence::Online },
                     is_upgraded: !flags.outdated && self.core.formats().is_upgraded(),
                 },
             );

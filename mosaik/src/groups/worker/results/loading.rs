@@ -14,7 +14,7 @@ use tokio::{
 use super::{ResultsInputs, checkpoints::Checkpoints, hashing::digest_of};
 use crate::{
     groups::{
-        Consistency, GroupEvent, MemberState,
+        Access, Consistency, GroupEvent, MemberState,
         commands::{
             applier::ReplicaApplier,
             backup::encode_backup,
@@ -80,9 +80,7 @@ impl StateLoader {
 
         let is_successor = leader.is_some_and(|claim| claim.leader.successor == Some(node.me()));
         let is_due = is_successor
-            || leader.is_some()
-                && state.runs_leading_build()
-                && cx.core.leader_status().borrow().is_serving;
+            || leader.is_some() && state.runs_leading_build() && cx.core.serves(Access::LogEntry);
         let range = match state.unconfirmed() {
             Some(range) if is_due => range,
             _ => {
@@ -271,7 +269,7 @@ async fn send_state(
     let freeze =
         move |applier: &ReplicaApplier| nonce.map(|nonce| (nonce, applier.replica().freeze()));
     let (snapshot, frozen) = FreshSnapshot::freeze(node, freeze).await?;
-    if !core.results().is_exact() {
+    if !core.serves(Access::OwnResults) {
         return None;
     }
 
