@@ -83,13 +83,11 @@ pub(crate) fn start(
 
     let sender = ClientSender {
         connection: connection.clone(),
-        leader: None,
+        route: Route::Unknown,
         next_route: Arc::default(),
-        contacted_at: None,
         searched_at: Instant::now(),
-        session: None,
+        session: Session::Closed,
         formats: Vec::new(),
-        in_doubt_below: 0,
     };
 
     let end = ClientEndGuard(core.clone());
@@ -110,21 +108,62 @@ impl Drop for ClientEndGuard {
     }
 }
 
+/// The way to the leader: the leader itself, or a follower that passes requests on to it.
+enum Route {
+    Unknown,
+    /// The member must be greeted before the next request.
+    Outdated(Arc<MemberContact>),
+    /// The member has last responded at this time.
+    Responded(Arc<MemberContact>, Instant),
+}
+
+impl Route {
+    fn is_fresh(&self) -> bool {
+        matches!(self, Self::Responded(_, at) if at.elapsed() < IDLE)
+    }
+
+    fn member(&self) -> Option<&Arc<MemberContact>> {
+        match self {
+            Self::Unknown => None,
+            Self::Outdated(member) | Self::Responded(member, _) => Some(member),
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Session {
+    /// No outstanding call can have been applied.
+    Closed,
+    /// Outstanding calls below the sequence number `in_doubt_below` may have been applied. Another session
+    /// would apply them again, so they fail as lost if this one ends.
+    Open { incarnation: IncarnationId, nonce: u64, in_doubt_below: u64 },
+}
+
+impl Session {
+    const fn in_doubt_below(self) -> u64 {
+        match self {
+            Self::Closed => 0,
+            Self::Open { in_doubt_below, .. } => in_doubt_below,
+        }
+    }
+
+    fn set_in_doubt_below(&mut self, sequence: u64) {
+        debug_assert!(matches!(self, Self::Open { .. }), "only an open session sends calls");
+        if let Self::Open { in_doubt_below, .. } = self {
+            *in_doubt_below = sequence;
+        }
+    }
+}
+
 struct ClientSender {
     connection: Arc<ClientConnection>,
-    /// The leader, or a follower that passes requests on to it.
-    leader: Option<Arc<MemberContact>>,
-    /// The member that was found while `leader` was silent. The next search returns it.
+    route: Route,
+    /// The member that was found while the route was silent. The next search returns it.
     next_route: Arc<Mutex<Option<MemberContact>>>,
     searched_at: Instant,
-    /// The time of the leader's last response; `None` if it must be greeted again.
-    contacted_at: Option<Instant>,
-    /// The incarnation in which the session is open, and its number.
-    session: Option<(IncarnationId, u64)>,
+    session: Session,
     /// The latest formats in which calls were sent.
     formats: Vec<Arc<ClientFormat>>,
-    /// Outstanding calls below this sequence number may have been applied.
-    in_doubt_below: u64,
 }
 
 impl ClientSender {
@@ -136,7 +175,7 @@ impl ClientSender {
         let mut backoff = Backoff::new(RETRY_PAUSE, consensus.heartbeat_interval / 2);
 
         loop {
-            while queue.is_empty() && self.leader.is_some() {
+            while queue.is_empty() && self.route.member().is_some() {
                 tokio::select! {
                     biased;
                     () = queue.woken() => {}
@@ -158,7 +197,7 @@ impl ClientSender {
                 continue;
             }
 
-            self.leader = None;
+            self.route = Route::Unknown;
             let is_idle = queue.is_empty();
             let pause = if is_idle { consensus.lease() } else { backoff.pause() };
             tokio::select! {
@@ -175,7 +214,7 @@ impl ClientSender {
         let core = self.connection.core.clone();
         let queue = core.queue();
         let incarnation = leader.status.incarnation;
-        if self.session.is_some_and(|(opened_in, _)| opened_in != incarnation) {
+        if matches!(self.session, Session::Open { incarnation: its, .. } if its != incarnation) {
             self.end_session();
         }
 
@@ -195,11 +234,11 @@ impl ClientSender {
         }
 
         match self.session {
-            Some((_, nonce)) => {
+            Session::Open { nonce, .. } => {
                 let mut sender = SessionSender { client: self, leader, nonce, sent_below: None };
                 send_batches(queue, core.limit(), &mut sender).await
             }
-            None => self.open_session(&leader).await,
+            Session::Closed => self.open_session(&leader).await,
         }
     }
 
@@ -219,10 +258,10 @@ impl ClientSender {
     }
 
     async fn find_leader(&mut self) -> Result<Arc<MemberContact>, ClientError> {
-        let is_fresh = self.contacted_at.is_some_and(|at| at.elapsed() < IDLE);
         let may_detour = self.searched_at.elapsed() < DETOUR;
-        let found = match self.leader.take().filter(|leader| leader.leads() || may_detour) {
-            Some(leader) if is_fresh && !leader.format.may_refuse() => leader,
+        let known = self.route.member().filter(|member| member.leads() || may_detour).cloned();
+        let found = match known {
+            Some(known) if self.route.is_fresh() && !known.format.may_refuse() => return Ok(known),
             Some(known) => {
                 let is_unchanged = |contact: &MemberContact| {
                     contact.leads() || contact.status.leader == known.status.leader
@@ -239,10 +278,8 @@ impl ClientSender {
             None => Arc::new(self.search().await?),
         };
 
-        if !is_fresh {
-            self.contacted_at = Some(Instant::now());
-        }
-        Ok(self.leader.insert(found).clone())
+        self.route = Route::Responded(found.clone(), Instant::now());
+        Ok(found)
     }
 
     async fn search(&mut self) -> Result<MemberContact, ClientError> {
@@ -280,11 +317,10 @@ impl ClientSender {
         if let Err(ClientError::Request(refusal)) = response {
             self.refuse_all(&CallOutcome::Refused { index: Index::zero(), refusal });
         }
-        let response = response?;
-        self.contacted_at = Some(Instant::now());
+        let ClientResponse::Opened = response? else { return Err(ClientError::Offline) };
 
-        let ClientResponse::Opened = response else { return Err(ClientError::Offline) };
-        self.session = Some((incarnation, nonce));
+        self.route = Route::Responded(leader.clone(), Instant::now());
+        self.session = Session::Open { incarnation, nonce, in_doubt_below: 0 };
         core.queue().open(session_id(&core.local(), nonce));
         self.connection.health.on_success();
         Ok(())
@@ -317,7 +353,7 @@ impl ClientSender {
 
         match final_outcome {
             Some((_, ApplyOutcomeKind::UnknownSession)) => {
-                self.in_doubt_below = earlier_doubt;
+                self.session.set_in_doubt_below(earlier_doubt);
                 self.end_session();
             }
             // No repetition can fill this gap.
@@ -327,15 +363,16 @@ impl ClientSender {
                 let config = self.connection.core.config();
                 let group = config.id.fmt_short();
                 tracing::warn!(%group, "{} has lost commands that it acknowledged to this client", config.title.name);
-                self.in_doubt_below = earlier_doubt;
+                self.session.set_in_doubt_below(earlier_doubt);
                 self.end_session();
             }
-            // The request has overtaken another.
+            // The request has overtaken another, which may still be applied. So the doubt stays, and all
+            // calls are sent again in this session, whose sequence numbers make each apply once.
             Some((first, ApplyOutcomeKind::Gap { expected })) if expected < first => {}
             // The group has switched, so no call of the earlier format is applied from now on.
             Some((_, ApplyOutcomeKind::Gap { expected })) if expected <= calls.end => {
-                self.in_doubt_below = expected;
-                self.contacted_at = None;
+                self.session.set_in_doubt_below(expected);
+                self.route = self.route.member().cloned().map_or(Route::Unknown, Route::Outdated);
             }
             _ if queue.lowest() >= calls.end => return Ok(ControlFlow::Continue(())),
             _ if queue.lowest() <= calls.start => return Err(ClientError::Offline),
@@ -345,7 +382,7 @@ impl ClientSender {
     }
 
     fn is_in_doubt(&self) -> bool {
-        self.connection.core.queue().lowest() < self.in_doubt_below
+        self.connection.core.queue().lowest() < self.session.in_doubt_below()
     }
 
     /// Gives up a session that the group lacks. The next one sends the calls again, unless they may have
@@ -356,18 +393,13 @@ impl ClientSender {
             true => drop(calls.lose(notifications)),
             false => calls.close(),
         });
-        self.forget_session();
+        self.session = Session::Closed;
     }
 
     fn refuse_all(&mut self, outcome: &CallOutcome) {
         let queue = self.connection.core.queue();
         queue.update(|calls, notifications| calls.refuse_all(outcome, notifications));
-        self.forget_session();
-    }
-
-    fn forget_session(&mut self) {
-        self.session = None;
-        self.in_doubt_below = 0;
+        self.session = Session::Closed;
     }
 }
 
@@ -387,7 +419,7 @@ impl<'a> BatchSender for SessionSender<'a> {
 
     /// After its first request, it ends whenever the client has to greet, to search, or to report that it is online.
     fn is_open(&self) -> bool {
-        let ClientSender { connection, contacted_at, searched_at, .. } = &*self.client;
+        let ClientSender { connection, route, searched_at, .. } = &*self.client;
         let is_steady = || {
             self.leader.format.refusal.is_none()
                 && !self.leader.format.may_refuse()
@@ -397,15 +429,15 @@ impl<'a> BatchSender for SessionSender<'a> {
         };
         match self.sent_below {
             None => !connection.core.queue().is_empty(),
-            Some(_) => contacted_at.is_some_and(|at| at.elapsed() < IDLE) && is_steady(),
+            Some(_) => route.is_fresh() && is_steady(),
         }
     }
 
     fn send(&mut self, batch: &Batch) -> impl Future<Output = Self::Response> + Send + use<'a> {
-        let earlier_doubt = self.client.in_doubt_below;
+        let earlier_doubt = self.client.session.in_doubt_below();
         let end = batch.first + batch.calls;
         self.sent_below = Some(end);
-        self.client.in_doubt_below = earlier_doubt.max(end);
+        self.client.session.set_in_doubt_below(earlier_doubt.max(end));
 
         let connection = self.client.connection.clone();
         let leader = self.leader.clone();
@@ -431,7 +463,7 @@ impl<'a> BatchSender for SessionSender<'a> {
         }
 
         let response = response?;
-        client.contacted_at = Some(Instant::now());
+        client.route = Route::Responded(self.leader.clone(), Instant::now());
         if let ClientResponse::Outcomes(index, _) = response {
             client
                 .connection
@@ -441,13 +473,13 @@ impl<'a> BatchSender for SessionSender<'a> {
 
         // A later request may still be applied.
         let is_last = self.sent_below == Some(batch.first + batch.calls);
-        let earlier_doubt = if is_last { earlier_doubt } else { client.in_doubt_below };
+        let earlier_doubt = if is_last { earlier_doubt } else { client.session.in_doubt_below() };
         match response {
             ClientResponse::Outcomes(last, outcomes) => client
                 .on_outcomes(batch, last, outcomes, earlier_doubt)
                 .inspect(|_| client.connection.health.on_success()),
             ClientResponse::Stale => {
-                client.in_doubt_below = earlier_doubt;
+                client.session.set_in_doubt_below(earlier_doubt);
                 Err(ClientError::Offline)
             }
             ClientResponse::Interrupted => Err(ClientError::Offline),
