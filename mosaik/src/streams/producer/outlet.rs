@@ -9,7 +9,7 @@ use std::{
     pin::pin,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicU8, Ordering},
     },
     task::{Context, Poll, Waker},
     time::Duration,
@@ -39,18 +39,66 @@ pub(super) struct SubscriberOutlet {
     cursor: CursorId,
     channel: Arc<Channel>,
     half: Mutex<OutletWriter>,
-    /// True while the task sleeps and only held-back frames are unsent. The caller that clears it
-    /// must write the next frames or wake the task.
-    idle: AtomicBool,
+    turn: AtomicWriterTurn,
     task: AtomicWaker,
-    /// True once the subscriber was removed from the ring for lagging.
-    too_slow: AtomicBool,
-    /// The consumer holds in memory what it was sent, to the end of the stream.
-    held: AtomicBool,
-    /// True while the response to a probe is outstanding.
-    probed: AtomicBool,
-    /// True while senders wait for a consumer that has read nothing for long.
-    stalled: AtomicBool,
+    consumer: Mutex<ConsumerState>,
+}
+
+/// Says who must write the next frames.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum WriterTurn {
+    /// The task or a sender writes, and checks for more frames before it stops.
+    Taken,
+    /// The task sleeps, and only held-back frames are unsent. Whoever takes the turn must write the next
+    /// frames, or wake the task.
+    Idle,
+    /// The subscriber was removed from the ring for lagging. No state follows this one.
+    Cut,
+}
+
+#[derive(Debug)]
+struct AtomicWriterTurn(AtomicU8);
+
+impl AtomicWriterTurn {
+    fn is(&self, turn: WriterTurn) -> bool {
+        self.0.load(Ordering::Acquire) == turn as u8
+    }
+
+    /// Returns false, and changes nothing, unless the turn was `from`.
+    fn change(&self, from: WriterTurn, to: WriterTurn) -> bool {
+        debug_assert_ne!(from, WriterTurn::Cut);
+        self.0.compare_exchange(from as u8, to as u8, Ordering::AcqRel, Ordering::Acquire).is_ok()
+    }
+
+    fn take(&self) -> bool {
+        self.change(WriterTurn::Idle, WriterTurn::Taken)
+    }
+}
+
+/// What the producer knows of the consumer. The two parts are independent: a node responds to probes
+/// while its program reads nothing.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct ConsumerState {
+    pub(super) node: NodeState,
+    pub(super) reading: ReadingState,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum NodeState {
+    #[default]
+    Responsive,
+    /// The response to a probe is outstanding.
+    Probed,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum ReadingState {
+    #[default]
+    Reading,
+    /// Senders wait for it, and it has read nothing for long.
+    Stalled,
+    /// It holds in memory what it was sent, to the end of the stream. No state follows this one.
+    HoldsAll,
 }
 
 /// The reason why writing to a subscriber stopped.
@@ -67,7 +115,8 @@ struct OutletWriter {
     /// The number of chunks of `batch` already written.
     written: usize,
     last_inline: Option<Instant>,
-    failed: Option<StreamError>,
+    /// The error of a sender's write, for the task. The stream takes no further one.
+    health: Result<(), StreamError>,
 }
 
 /// The result of one round of writing.
@@ -79,30 +128,31 @@ enum OutletStatus {
     Blocked,
     /// More frames remain, but the task must yield.
     More,
-    Failed,
 }
 
 impl SubscriberOutlet {
     pub(super) fn new(cursor: CursorId, channel: Arc<Channel>, stream: SendStream) -> Self {
-        let half =
-            OutletWriter { stream, batch: Vec::new(), written: 0, last_inline: None, failed: None };
+        let half = OutletWriter {
+            stream,
+            batch: Vec::new(),
+            written: 0,
+            last_inline: None,
+            health: Ok(()),
+        };
         Self {
             cursor,
             channel,
             half: Mutex::new(half),
-            idle: AtomicBool::new(false),
+            turn: AtomicWriterTurn(AtomicU8::new(WriterTurn::Taken as u8)),
             task: AtomicWaker::new(),
-            too_slow: AtomicBool::new(false),
-            held: AtomicBool::new(false),
-            probed: AtomicBool::new(false),
-            stalled: AtomicBool::new(false),
+            consumer: Mutex::default(),
         }
     }
 
     /// Writes new frames inline, or wakes the task to do so.
     fn offer(&self, core: &ProducerState, inline: bool, enough: bool) {
         // If it is not idle, the active writer checks for more frames before it stops.
-        if self.idle.swap(false, Ordering::AcqRel) && !(inline && self.write_inline(core, enough)) {
+        if self.turn.take() && !(inline && self.write_inline(core, enough)) {
             self.task.wake();
         }
     }
@@ -122,14 +172,16 @@ impl SubscriberOutlet {
         let mut cx = Context::from_waker(Waker::noop());
         let progress = half.write(self, core, false, &mut cx);
         drop(half);
-        progress == OutletStatus::Drained && self.fall_idle(core)
+        progress == Ok(OutletStatus::Drained) && self.fall_idle(core)
     }
 
     /// Marks the outlet idle. Returns false if frames arrived meanwhile, which the caller must
     /// send.
     fn fall_idle(&self, core: &ProducerState) -> bool {
-        self.idle.store(true, Ordering::Release);
-        !(core.has_more(self.cursor) && self.idle.swap(false, Ordering::AcqRel))
+        // No frame is left unsent: a sender adds it before it takes the turn, and this gives the turn
+        // up before it looks for one. Both use the ring's lock, so one of them sees the other.
+        self.turn.change(WriterTurn::Taken, WriterTurn::Idle);
+        !(core.has_more(self.cursor) && self.turn.take())
     }
 
     /// Writes whatever comes, for ever. Fails when the stream does.
@@ -156,20 +208,12 @@ impl SubscriberOutlet {
     ) -> Poll<Result<(), OutletError>> {
         self.task.register(cx.waker());
         loop {
-            if self.too_slow.load(Ordering::Acquire) {
+            if self.turn.is(WriterTurn::Cut) {
                 return Poll::Ready(Err(OutletError::TooSlow));
             }
 
-            let mut half = self.half.lock();
-            let progress = half.write(self, core, to_the_end, cx);
-            let failed = half.failed.clone();
-            drop(half);
-
-            match progress {
-                OutletStatus::Failed => {
-                    let error = failed.unwrap_or(StreamError::Closed);
-                    return Poll::Ready(Err(OutletError::Failed(error)));
-                }
+            let progress = self.half.lock().write(self, core, to_the_end, cx);
+            match progress.map_err(OutletError::Failed)? {
                 OutletStatus::Blocked => return Poll::Pending,
                 OutletStatus::More => {
                     cx.waker().wake_by_ref();
@@ -197,35 +241,25 @@ impl SubscriberOutlet {
         }
     }
 
-    pub(super) fn set_probed(&self, is_probed: bool) {
-        self.probed.store(is_probed, Ordering::Release);
+    pub(super) fn consumer(&self) -> ConsumerState {
+        *self.consumer.lock()
     }
 
-    pub(super) fn is_probed(&self) -> bool {
-        self.probed.load(Ordering::Acquire)
+    pub(super) fn set_node(&self, state: NodeState) {
+        self.consumer.lock().node = state;
     }
 
-    pub(super) fn set_stalled(&self, is_stalled: bool) {
-        self.stalled.store(is_stalled, Ordering::Release);
-    }
-
-    pub(super) fn is_stalled(&self) -> bool {
-        self.stalled.load(Ordering::Acquire)
-    }
-
-    pub(super) fn is_held(&self) -> bool {
-        self.held.load(Ordering::Acquire)
-    }
-
-    /// Records that the consumer has buffered all data.
-    pub(super) fn set_held(&self) {
-        self.held.store(true, Ordering::Release);
+    pub(super) fn set_reading(&self, state: ReadingState) {
+        let mut consumer = self.consumer.lock();
+        if consumer.reading != ReadingState::HoldsAll {
+            consumer.reading = state;
+        }
     }
 
     /// Returns true if the node may stop: the consumer has acknowledged or buffered everything
     /// sent.
     pub(super) fn may_stop(&self, core: &ProducerState) -> bool {
-        if self.is_held() {
+        if self.consumer().reading == ReadingState::HoldsAll {
             core.acknowledge(self.cursor, u64::MAX, false);
         }
         !core.owes(self.cursor)
@@ -233,7 +267,7 @@ impl SubscriberOutlet {
 
     /// Signals that the subscriber was removed from the ring for lagging.
     fn cut(&self) {
-        self.too_slow.store(true, Ordering::Release);
+        self.turn.0.store(WriterTurn::Cut as u8, Ordering::Release);
         self.task.wake();
     }
 
@@ -262,10 +296,9 @@ impl OutletWriter {
         core: &ProducerState,
         last: bool,
         cx: &mut Context<'_>,
-    ) -> OutletStatus {
-        if self.failed.is_some() {
-            return OutletStatus::Failed;
-        }
+    ) -> Result<OutletStatus, StreamError> {
+        self.health.clone()?;
+        debug_assert!(self.written <= self.batch.len());
 
         for _ in 0..BATCHES {
             if self.written == self.batch.len() {
@@ -273,7 +306,7 @@ impl OutletWriter {
                 self.written = 0;
                 let taken = core.next_batch(outlet.cursor, last, &mut self.batch);
                 if taken.frames == 0 {
-                    return OutletStatus::Drained;
+                    return Ok(OutletStatus::Drained);
                 }
                 // Count before writing, so that the consumer's counters never run ahead.
                 outlet.channel.stats.count(taken.frames, taken.payload_bytes);
@@ -285,14 +318,14 @@ impl OutletWriter {
                 match self.stream.poll_write_chunks(cx, &mut rest) {
                     Poll::Ready(Ok(_)) => self.written += before - rest.len(),
                     Poll::Ready(Err(error)) => {
-                        self.failed = Some(error);
-                        return OutletStatus::Failed;
+                        self.health = Err(error.clone());
+                        return Err(error);
                     }
-                    Poll::Pending => return OutletStatus::Blocked,
+                    Poll::Pending => return Ok(OutletStatus::Blocked),
                 }
             }
         }
-        OutletStatus::More
+        Ok(OutletStatus::More)
     }
 }
 
@@ -321,7 +354,7 @@ impl SubscriberOutlets {
     /// Wakes the idle tasks to check for frames.
     pub(super) fn wake(&self) {
         for outlet in self.0.iter() {
-            if outlet.idle.swap(false, Ordering::AcqRel) {
+            if outlet.turn.take() {
                 outlet.task.wake();
             }
         }
@@ -329,7 +362,7 @@ impl SubscriberOutlets {
 
     #[inline]
     pub(super) fn any_idle(&self) -> bool {
-        self.0.iter().any(|outlet| outlet.idle.load(Ordering::Acquire))
+        self.0.iter().any(|outlet| outlet.turn.is(WriterTurn::Idle))
     }
 
     pub(super) fn offer(&self, core: &ProducerState, enough: bool) {

@@ -11,7 +11,7 @@ use super::{
     OnLag,
     core::ProducerState,
     losses::LossCause,
-    outlet::{OutletError, SubscriberOutlet},
+    outlet::{OutletError, ReadingState, SubscriberOutlet},
     permit::{Attach, AttachResponse, ConsumerPermit, Join, PermitRefusal, SubscriberRequest},
     ring::{RingPosition, SubscriberProgress},
     stall::Stall,
@@ -411,7 +411,7 @@ async fn receive_acknowledgements(
                 core.acknowledge(cursor, next, matches!(message, ConsumerMessage::Idle(_)));
                 taken = next;
             }
-            ConsumerMessage::Held { complete: true } => outlet.set_held(),
+            ConsumerMessage::Held { complete: true } => outlet.set_reading(ReadingState::HoldsAll),
             ConsumerMessage::Held { complete: false } => {}
             ConsumerMessage::Returned(count) => {
                 core.change_group(cursor, |group| group.end_recall(cursor, count));

@@ -5,8 +5,12 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{
-    OnLag, after, core::ProducerState, dispatcher::LagImpact, outlet::SubscriberOutlet,
-    ring::SubscriberProgress, stall::Stall,
+    OnLag, after,
+    core::ProducerState,
+    dispatcher::LagImpact,
+    outlet::{NodeState, ReadingState, SubscriberOutlet},
+    ring::SubscriberProgress,
+    stall::Stall,
 };
 use crate::{streams::protocol::ProducerMessage, transport::Link};
 
@@ -138,7 +142,7 @@ impl<'a> SubscriberSupervisor<'a> {
 
     /// Distinguishes a dead node from a slow application, seconds before the connection times out.
     fn probe(&mut self, impact: LagImpact, now: Instant) -> Option<Intervention> {
-        if self.outlet.is_probed() {
+        if self.outlet.consumer().node == NodeState::Probed {
             if self.probe_deadline.take_if(|deadline| *deadline <= now).is_some() {
                 self.core.on_probe_timeout(self.outlet);
             }
@@ -148,14 +152,14 @@ impl<'a> SubscriberSupervisor<'a> {
             return None;
         }
 
-        self.outlet.set_probed(true);
+        self.outlet.set_node(NodeState::Probed);
         self.probe_deadline = Some(now + PROBE_TIMEOUT + 2 * self.link.rtt().unwrap_or_default());
         Some(Intervention::Send(ProducerMessage::Probe))
     }
 
     /// Logs once for each stall that senders wait for it.
     fn log_blocking(&self, is_blocking: bool) {
-        if is_blocking && !self.outlet.is_stalled() {
+        if is_blocking && self.outlet.consumer().reading == ReadingState::Reading {
             let stream = &self.core.config.name;
             let peer = self.link.peer().fmt_short();
             tracing::warn!(
@@ -163,6 +167,10 @@ impl<'a> SubscriberSupervisor<'a> {
                  on {peer}; sends go on when it reads or leaves"
             );
         }
-        self.outlet.set_stalled(is_blocking);
+        self.outlet.set_reading(if is_blocking {
+            ReadingState::Stalled
+        } else {
+            ReadingState::Reading
+        });
     }
 }

@@ -13,7 +13,7 @@ use super::{
     core::ProducerState,
     losses::{LossCause, Recipient},
     member::AdmittedConsumer,
-    outlet::SubscriberOutlet,
+    outlet::{ReadingState, SubscriberOutlet},
     permit::{
         Attach, AttachResponse, ConsumerKey, ConsumerPermit, Join, PermitRefusal,
         SubscriberRequest, reason_of,
@@ -366,7 +366,10 @@ impl Worker {
             return self.reservations.insert(target, after(window));
         }
 
-        let is_handed_over = member.outlet.as_ref().is_some_and(|outlet| outlet.is_held());
+        let is_handed_over = member
+            .outlet
+            .as_ref()
+            .is_some_and(|outlet| outlet.consumer().reading == ReadingState::HoldsAll);
         let cause = match cause {
             LossCause::ConsumerLeft | LossCause::TooSlow
                 if is_handed_over && member.counts_losses =>

@@ -14,7 +14,7 @@ use crate::{
         OnLag,
         dispatcher::LagImpact,
         losses::{LossCause, Recipient},
-        outlet::SubscriberOutlet,
+        outlet::{NodeState, ReadingState, SubscriberOutlet},
         ring::{CursorId, CursorStart, RingPosition, SubscriberProgress},
         share_group::ShareGroup,
     },
@@ -124,7 +124,10 @@ impl ProducerState {
     /// Returns the nodes of the consumers for which senders have waited for long.
     pub(in crate::streams::producer) fn stalled_consumers(&self) -> Vec<PeerId> {
         let state = self.state.lock();
-        let stalled = state.outlets.iter().filter(|outlet| outlet.is_stalled());
+        let stalled = state
+            .outlets
+            .iter()
+            .filter(|outlet| outlet.consumer().reading == ReadingState::Stalled);
         stalled.map(|outlet| outlet.channel().consumer).collect()
     }
 
@@ -195,7 +198,7 @@ impl ProducerState {
     /// Records the response to a probe.
     pub(in crate::streams::producer) fn on_alive(&self, outlet: &SubscriberOutlet) {
         let mut state = self.state.lock();
-        outlet.set_probed(false);
+        outlet.set_node(NodeState::Responsive);
         state.sending.set_silent(outlet.cursor(), false);
         self.after_progress(state);
     }
@@ -203,7 +206,7 @@ impl ProducerState {
     /// Lets the others go on without a subscriber, unless it has responded to its probe.
     pub(in crate::streams::producer) fn on_probe_timeout(&self, outlet: &SubscriberOutlet) {
         let mut state = self.state.lock();
-        state.sending.set_silent(outlet.cursor(), outlet.is_probed());
+        state.sending.set_silent(outlet.cursor(), outlet.consumer().node == NodeState::Probed);
         self.after_progress(state);
     }
 
