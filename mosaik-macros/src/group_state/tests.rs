@@ -200,6 +200,7 @@ fn the_methods_of_a_group_are_known() {
         "backup_local",
         "execute_once",
         "failure",
+        "members",
         "once",
         "reset_time",
         "results_report",

@@ -37,9 +37,11 @@ pub use self::{
         builder::{GroupBuilder, JoinError},
         client::Client,
         error::{CommandError, QueryError},
-        group::{FencingToken, Group},
+        group::{FencingToken, Group, GroupMembers},
         groups::Groups,
-        link::{ClientOf, Connect, GroupLink, GroupReaderOf, Observe, QueryLink, WithKey},
+        link::{
+            ClientOf, Configure, Connect, GroupLink, GroupReaderOf, Observe, QueryLink, WithKey,
+        },
         pending::Pending,
         reader::{GroupReader, ReaderError},
     },

@@ -54,7 +54,8 @@ pub use crate::{
     functions::report::{CallerReport, HandlerReport},
     groups::{
         handles::report::{
-            ClientReport, MemberHealthReport, MemberReport, ServiceDelay, ServicesReport,
+            ClientReport, MemberHealthReport, MemberReport, OperationReport, ServiceDelay,
+            ServicesReport,
         },
         member::content::FieldReport,
         services::outbox::{CursorChange, CursorReport, OutboxReport},

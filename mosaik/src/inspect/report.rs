@@ -9,13 +9,14 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     CallerReport, ClientReport, ConsumerReport, Declaration, HandlerReport, MemberHealthReport,
-    MemberReport, OutboxReport, ProducerReport, RoleReport, ServicesReport, SubscriptionReport,
-    TypeReport,
+    MemberReport, OperationReport, OutboxReport, ProducerReport, RoleReport, ServicesReport,
+    SubscriptionReport, TypeReport,
 };
 use crate::{
     discovery::MAX_ROLES,
     groups::{
-        ResultsReport, StateReport, TimeReport, UpgradeStatus, handles::report::ServiceDelay,
+        MemberRefusal, Quorum, ResultsReport, StateReport, Storage, TimeReport, UpgradeStatus,
+        handles::report::ServiceDelay,
     },
     id::{GroupId, PeerId},
     pipelines::{MAX_REPORTED, PipelineReport, StageReport},
@@ -121,6 +122,29 @@ pub(super) struct ReportExtension {
     tcp_peers: Vec<PeerId>,
     #[serde(deserialize_with = "schema::or_default")]
     tcp_fallbacks: BTreeMap<PeerId, String>,
+    #[serde(deserialize_with = "schema::or_default")]
+    operations: BTreeMap<GroupId, OperationReport>,
+}
+
+/// Reads the values of a member of the previous release, which sends them only as text.
+fn operation_from_text(member: &MemberReport) -> OperationReport {
+    let options = &member.declaration.options;
+    let founders = options.get("quorum").and_then(|quorum| quorum.strip_prefix("strict "));
+    OperationReport {
+        quorum: founders
+            .and_then(|count| count.parse().ok())
+            .map_or(Quorum::Elastic, Quorum::Strict),
+        storage: match options.get("storage").map(String::as_str) {
+            Some("disk") => Storage::Disk,
+            _ => Storage::Memory,
+        },
+        has_dry_run: options.contains_key("dry_run"),
+        refusal: match options.contains_key("frozen") {
+            true => Some(MemberRefusal::Frozen),
+            false => (!member.is_online).then_some(MemberRefusal::Offline),
+        },
+        scrub_error: options.get("unscrubbed").cloned(),
+    }
 }
 
 /// A list with a limit, since its elements take far more memory than bytes.
@@ -161,6 +185,11 @@ impl ReportExtension {
             clients: report.clients.clone(),
             tcp_peers: report.tcp_peers.clone(),
             tcp_fallbacks: report.tcp_fallbacks.clone(),
+            operations: report
+                .members
+                .iter()
+                .map(|member| (member.declaration.id, member.operation.clone()))
+                .collect(),
             members: report.members.iter().filter_map(|member| member.health.clone()).collect(),
             handler_errors: report.handlers.iter().filter_map(|handler| handler.errors).collect(),
             upgrades: report.members.iter().filter_map(upgrade).collect(),
@@ -189,6 +218,8 @@ impl ReportExtension {
             member.results = self.results.remove(&member.declaration.id);
             member.state = self.states.remove(&member.declaration.id);
             member.time = self.times.remove(&member.declaration.id);
+            let operation = self.operations.remove(&member.declaration.id);
+            member.operation = operation.unwrap_or_else(|| operation_from_text(member));
         }
 
         for (handler, errors) in report.handlers.iter_mut().zip(self.handler_errors) {

@@ -33,6 +33,12 @@ use crate::{
     network::{self, NetworkBuilder, NetworkError, Roles},
 };
 
+/// Returns the id of the `#[group_state]` with this key and name, outside of a trust zone.
+#[must_use]
+pub fn group_id(key: crate::UniqueId, name: &str) -> crate::GroupId {
+    crate::GroupKey::new(key).group_id(&name.into())
+}
+
 /// The reader of files and variables.
 pub mod text {
     pub use crate::system::text::{KEY_FILE_MIB, clean, content, is_exact, path, read, secret};

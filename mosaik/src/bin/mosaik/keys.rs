@@ -5,7 +5,8 @@ use std::env;
 use anyhow::{anyhow, bail};
 use mosaik::{
     UniqueId,
-    inspect::{GroupOverview, InspectError, InspectRefusal},
+    inspect::{GroupOverview, InspectError, InspectRefusal, Overview},
+    private::command::group_id,
 };
 
 use crate::{args::KeyArgs, files, observer::Observer, output::Output, select};
@@ -38,6 +39,23 @@ impl GroupKeys {
                 .collect::<Result<_, _>>()?,
             out: *out,
             from_variable,
+        })
+    }
+
+    /// Like [`select::group`]. Of several groups with that name, it takes the one whose key is given.
+    pub fn select<'a>(
+        &self,
+        overview: &'a Overview,
+        wanted: &str,
+    ) -> anyhow::Result<&'a GroupOverview> {
+        select::group(overview, wanted).or_else(|error| {
+            let keys = self.from_files.iter().chain(&self.from_variable);
+            let ids = Vec::from_iter(keys.map(|key| group_id(*key, wanted)));
+            match Vec::from_iter(overview.groups.iter().filter(|group| ids.contains(&group.id)))[..]
+            {
+                [group] => Ok(group),
+                _ => Err(error),
+            }
         })
     }
 

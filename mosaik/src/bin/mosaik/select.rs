@@ -1,6 +1,6 @@
 //! Turns the names and values of the command line into ids and values.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use futures::future::join_all;
@@ -108,7 +108,31 @@ pub fn collection<'a>(overview: &'a Overview, wanted: &str) -> anyhow::Result<&'
         .map_err(|error| mention_unreported(overview, error))
 }
 
+/// Renames the groups that share a name to `NAME@ID`, by which [`group`] finds them too.
+pub fn distinguish(groups: &mut [GroupOverview]) {
+    let mut counts = BTreeMap::<Option<String>, usize>::new();
+    for group in groups.iter() {
+        *counts.entry(group.name.clone()).or_default() += 1;
+    }
+    for group in groups.iter_mut().filter(|group| counts[&group.name] > 1) {
+        group.name = group.name.take().map(|name| format!("{name}@{}", group.id.short()));
+    }
+}
+
+/// Returns true if at least one group fits.
+pub fn has_group(overview: &Overview, wanted: &str) -> bool {
+    overview.groups.iter().any(|group| group.name.as_deref() == Some(wanted))
+        || group(overview, wanted).is_ok()
+}
+
 pub fn group<'a>(overview: &'a Overview, wanted: &str) -> anyhow::Result<&'a GroupOverview> {
+    let is_distinguished = |group: &&GroupOverview| {
+        wanted == format!("{}@{}", name(&group.id, &group.name), group.id.short())
+    };
+    if let Some(group) = overview.groups.iter().find(is_distinguished) {
+        return Ok(group);
+    }
+
     one("group", wanted, &overview.groups, |group| (group.id.to_string(), group.name.clone()))
         .map_err(|error| mention_unreported(overview, error))
 }

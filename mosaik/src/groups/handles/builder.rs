@@ -282,8 +282,8 @@ impl<'g> GroupBuilder<'g> {
         groups.named().with_keyring(GroupConfig {
             keyring: Default::default(),
             title: Title {
-                name: format!("group {name}").into(),
-                intent: signature.intent_in(&name),
+                name: format!("group {}", options.name.as_deref().unwrap_or(&name)).into(),
+                intent: options.name.or_else(|| signature.intent_in(&name)),
                 voters: "voters",
             },
             profile: GroupProfile {
@@ -332,6 +332,13 @@ impl<'g> GroupBuilder<'g> {
 }
 
 impl<M> GroupBuilder<'_, M> {
+    /// Names this group among several of its type. Logs, metrics, the `mosaik` command and flags such as
+    /// `--rotated-keys` then use that name, so give all members the same. The id does not depend on it.
+    pub fn with_name(mut self, name: impl Into<Arc<str>>) -> Self {
+        self.options.name = Some(name.into());
+        self
+    }
+
     /// Sets the consensus timing. Default: [`ConsensusConfig::default`].
     pub const fn with_consensus_config(mut self, consensus: ConsensusConfig) -> Self {
         self.options.consensus = Some(consensus);

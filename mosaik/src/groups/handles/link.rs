@@ -5,7 +5,9 @@ use std::{fmt, sync::Arc};
 
 use super::typed::{GroupStateImplBlock, GroupStateStruct};
 use crate::{
-    groups::{Client, Group, GroupCaller, GroupKey, GroupReader, OnceKey, StateMachine},
+    groups::{
+        Client, Group, GroupBuilder, GroupCaller, GroupKey, GroupReader, OnceKey, StateMachine,
+    },
     id::GroupId,
     network::Network,
 };
@@ -169,3 +171,22 @@ pub trait Observe: GroupStateStruct + GroupStateImplBlock {
 }
 
 impl<M: GroupStateStruct + GroupStateImplBlock> Observe for M {}
+
+/// Joins a `#[group_state]` with further options. It is a trait so that a type's own `join_as` wins.
+pub trait Configure: GroupStateStruct + GroupStateImplBlock {
+    /// Like the generated `join`. `configure` gets a builder with the attribute's options.
+    #[must_use = "the group is left when its last handle is dropped"]
+    fn join_as(
+        network: &Network,
+        key: impl Into<GroupKey>,
+        configure: impl FnOnce(GroupBuilder<'_>) -> GroupBuilder<'_>,
+    ) -> Self::Handle
+    where
+        Self: Default,
+    {
+        let builder = configure(Self::__declare(network.groups().with_key(key)));
+        Self::open(builder.with_state_machine(Self::default()).join())
+    }
+}
+
+impl<M: GroupStateStruct + GroupStateImplBlock> Configure for M {}

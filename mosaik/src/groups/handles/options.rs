@@ -13,6 +13,7 @@ use crate::{
 /// `None` stands for the default.
 #[derive(Clone, Default)]
 pub(super) struct GroupOptions {
+    pub(super) name: Option<Arc<str>>,
     pub(super) consensus: Option<ConsensusConfig>,
     pub(super) quorum: Option<Quorum>,
     pub(super) on_rivals: OnRivals,

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     groups::{
-        Access, MemberRefusal, ResultsReport, StateReport, TimeReport, UpgradeStatus,
+        Access, GroupMembers, MemberRefusal, Quorum, ResultsReport, StateReport, Storage,
+        TimeReport, UpgradeStatus,
         member::{
             content::{CollectionContent, FieldReport},
             meter::state_report,
@@ -18,7 +19,6 @@ use crate::{
             outbox::{OutboxReport, Outboxes},
             timers::TimerDeadlines,
         },
-        types::ids::MemberId,
         worker::agreement,
     },
     id::PeerId,
@@ -75,6 +75,25 @@ pub struct MemberReport {
     /// does not report it.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub state: Option<StateReport>,
+    /// Its settings and its condition as values. The declaration has them as text.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub operation: OperationReport,
+}
+
+/// The settings and the condition of a member, from which tools decide.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct OperationReport {
+    /// Its quorum.
+    pub quorum: Quorum,
+    /// Its storage.
+    pub storage: Storage,
+    /// True if one of its validators is a [dry run](crate::tickets::DryRun).
+    pub has_dry_run: bool,
+    /// The reason why its commands take no effect now.
+    pub refusal: Option<MemberRefusal>,
+    /// The reason why it cannot complete a scrub.
+    pub scrub_error: Option<String>,
 }
 
 /// The counts of one node's clients of a group or collection.
@@ -176,9 +195,14 @@ impl fmt::Display for GroupChange {
     }
 }
 
-fn declare(core: &MemberState, declarations: &mut Declarations) -> Declaration {
+fn declare(
+    core: &MemberState,
+    operation: &OperationReport,
+    declarations: &mut Declarations,
+) -> Declaration {
     let config = core.config();
     let agreed = agreement(config);
+    let is_frozen = operation.refusal == Some(MemberRefusal::Frozen);
     let (dry_runs, required) = config.dry_runs_and_required();
 
     declarations
@@ -198,12 +222,8 @@ fn declare(core: &MemberState, declarations: &mut Declarations) -> Declaration {
         .options("dry_run", dry_runs.iter().map(|validator| validator.name()))
         .option("version", agreed.machine_version)
         .option("schema", agreed.schema.fmt_short())
-        .options(
-            "frozen",
-            (core.condition().check(Access::Write) == Err(MemberRefusal::Frozen))
-                .then_some("by a final backup"),
-        )
-        .options("unscrubbed", ScrubProgress::of(core).error)
+        .options("frozen", is_frozen.then_some("by a final backup"))
+        .options("unscrubbed", &operation.scrub_error)
         .option("max_voters", config.max_voters)
         .option("snapshot_every", config.snapshot_every())
 }
@@ -211,14 +231,21 @@ fn declare(core: &MemberState, declarations: &mut Declarations) -> Declaration {
 pub(super) fn report(core: &MemberState, declarations: &mut Declarations) -> MemberReport {
     let config = core.config();
     let seen = core.condition();
-    let declaration = declare(core, declarations);
+    let operation = OperationReport {
+        quorum: config.quorum,
+        storage: config.storage,
+        has_dry_run: !config.dry_runs_and_required().0.is_empty(),
+        refusal: seen.check(Access::Write).err(),
+        scrub_error: ScrubProgress::of(core).error,
+    };
+    let declaration = declare(core, &operation, declarations);
 
     let node = core.node();
-    let members = node.as_ref().map(|node| node.current_view().members.clone());
-    let members = members.unwrap_or_default();
-    let peers = |members: &mut dyn Iterator<Item = &MemberId>| {
-        members.filter_map(|member| core.peer_of(member)).collect()
-    };
+    let GroupMembers { voters, learners } = GroupMembers::of(core);
+    let voting = node.as_ref().map(|node| node.current_view().members.voters.clone());
+    let blocked = core.membership().blocked_voters.load();
+    let evicted = voting.iter().flat_map(|voting| voting.intersection(&blocked));
+    let evicted = evicted.filter_map(|member| core.peer_of(member)).collect();
     let progress = node.iter().flat_map(|node| node.progress());
     let fields = |content: &Arc<dyn CollectionContent>| content.fields(config.id, declarations);
 
@@ -231,20 +258,18 @@ pub(super) fn report(core: &MemberState, declarations: &mut Declarations) -> Mem
         leader: seen.leader,
         term: seen.term.0,
         committed: core.applied().index().0,
-        voters: peers(&mut members.voters.iter()),
-        learners: peers(&mut members.learners.iter()),
+        voters,
+        learners,
         lags: progress
             .filter_map(|follower| Some((core.peer_of(&follower.member)?, follower.behind)))
             .collect(),
         has_storage_failed: core.storage_error().is_some(),
         health: Some(MemberHealthReport {
             failure: core.failure().map(|failure| failure.cause().to_string()),
-            unready: core.health().unready(),
+            unready: core.health().unready().or_else(|| core.refusal(Access::WeakRead)),
             is_refused: core.health().is_refused(),
             tolerated_failures: core.tolerated_failures(),
-            evicted: peers(
-                &mut members.voters.intersection(&core.membership().blocked_voters.load()),
-            ),
+            evicted,
         }),
         upgrade: core.formats().status(),
         services: Some(services(core, seen.leader == Some(core.local())))
@@ -252,6 +277,7 @@ pub(super) fn report(core: &MemberState, declarations: &mut Declarations) -> Mem
         results: core.failure().is_none().then(|| core.results().report()),
         time: core.clock().report(core),
         state: core.failure().is_none().then(|| state_report(core)),
+        operation,
     }
 }
 

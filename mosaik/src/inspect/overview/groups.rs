@@ -156,6 +156,16 @@ pub enum MemberRole {
     Unknown,
 }
 
+impl MemberOverview {
+    /// Returns true if the group lacks this member. A learner or reader that has stopped is not missing:
+    /// the leader removes it by itself.
+    #[must_use]
+    pub fn is_missing(&self) -> bool {
+        self.status == MemberStatus::Unreachable
+            && !matches!(self.role, MemberRole::Learner | MemberRole::Observer)
+    }
+}
+
 impl MemberRole {
     /// Returns true for the leader and the other voters.
     #[must_use]
@@ -249,6 +259,13 @@ impl<'a> GroupReports<'a> {
             return (MemberStatus::Failed, Some(failure.to_owned()));
         }
 
+        // The report is older than the best one, which names its node as the leader of a later term.
+        if self.best.is_some_and(|(_, best)| {
+            best.is_online && best.leader == Some(*peer) && best.term > report.term
+        }) {
+            return (MemberStatus::Unknown, Some("its report is from before its election".into()));
+        }
+
         let unready = report.health.as_ref().and_then(|health| health.unready.clone());
         let differs = |option: &&str| {
             let value = |member: &'a MemberReport| member.declaration.options.get(*option);
@@ -284,8 +301,8 @@ impl<'a> GroupReports<'a> {
 
         // Followers name a leader for some time after it is gone.
         let leads = |peer: &PeerId| match self.report(peer) {
-            Some(own) => own.leader == Some(*peer),
-            None => self.status(peer).0 == MemberStatus::Unknown,
+            Some(own) if own.leader == Some(*peer) => true,
+            _ => self.status(peer).0 == MemberStatus::Unknown,
         };
         roles.extend(best.leader.filter(leads).map(|peer| (peer, MemberRole::Leader)));
         roles

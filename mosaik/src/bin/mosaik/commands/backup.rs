@@ -7,11 +7,11 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, anyhow, bail, ensure};
 use mosaik::{
     GroupId, GroupKey, PeerId,
-    groups::{Consistency, Index},
-    inspect::{GroupOverview, Overview, Survey},
+    groups::{Consistency, Index, MemberRefusal},
+    inspect::{GroupOverview, MemberOverview, Overview, Survey},
     primitives::ShortFmtExt,
 };
 use serde_json::{Value, json};
@@ -54,7 +54,7 @@ pub async fn backup(
     let consistency = if is_local { Consistency::Weak } else { Consistency::Strong };
 
     if let Some(group) = &args.group {
-        let group = select::group(&run.overview, group)?;
+        let group = run.keys.select(&run.overview, group)?;
         confirm_replacing([&args.path], out).await?;
         if is_final {
             run.confirm_freeze(&[(group, args.path.clone())]).await?;
@@ -98,18 +98,21 @@ pub async fn restore(observer: &Observer, args: &BackupArgs, out: &Output) -> an
 
     // The members have often just started.
     let deadline = Instant::now() + observer.wait;
-    let is_online = |all: &Overview| match &args.group {
-        Some(group) => select::group(all, group).is_ok_and(|group| group.is_online),
-        None => !all.groups.is_empty() && all.groups.iter().all(|group| group.is_online),
+    let is_online = |run: &BackupRun<'_>| match &args.group {
+        Some(group) => run.keys.select(&run.overview, group).is_ok_and(|group| group.is_online),
+        None => {
+            let groups = &run.overview.groups;
+            !groups.is_empty() && groups.iter().all(|group| group.is_online)
+        }
     };
-    while !is_online(&run.overview) && Instant::now() < deadline {
+    while !is_online(&run) && Instant::now() < deadline {
         sleep(Duration::from_millis(250)).await;
         run.survey = observer.survey().await;
         run.overview = observer.overview(&run.survey);
     }
 
     if let Some(group) = &args.group {
-        let restored = run.load(select::group(&run.overview, group)?, &args.path).await?;
+        let restored = run.load(run.keys.select(&run.overview, group)?, &args.path).await?;
         return Ok(out.either(&restored, || Ok(()))?);
     }
 
@@ -122,7 +125,12 @@ pub async fn restore(observer: &Observer, args: &BackupArgs, out: &Output) -> an
     let mut unused = files.clone();
     for group in &groups {
         let Some(file) = file_of(group, &groups, &files) else {
-            out.note(format_args!("{directory} has no backup that is clearly of {}", name(group)));
+            let text = format!("{directory} has no backup that is clearly of {}", name(group));
+            if run.awaits_restore(group) {
+                outcomes.push(Err(anyhow!("{text}, which waits for one; restore it by its id")));
+            } else {
+                out.note(text);
+            }
             continue;
         };
         unused.retain(|other| other != file);
@@ -343,6 +351,12 @@ impl<'a> BackupRun<'a> {
             ));
         }
         Ok(json!({ "group": group.id, "name": name, "file": path.to_string_lossy() }))
+    }
+
+    fn awaits_restore(&self, group: &GroupOverview) -> bool {
+        let report = |member: &MemberOverview| select::report(&self.survey, &member.peer, group);
+        let mut reports = group.members.iter().filter_map(report);
+        reports.any(|report| report.operation.refusal == Some(MemberRefusal::AwaitsRestore))
     }
 
     /// Returns true if a group has locks, an outbox or a topic.

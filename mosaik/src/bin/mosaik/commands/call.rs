@@ -28,16 +28,15 @@ pub async fn run(
         (candidate.id.to_string(), candidate.name.clone())
     });
 
-    if found.is_err()
-        && let Ok(group) = select::group(&overview, function)
-    {
+    if found.is_err() && select::has_group(&overview, function) {
+        let keys = GroupKeys::read(observer, keys, out)?;
+        let group = keys.select(&overview, function)?;
         ensure!(!group.is_collection, "{function} is a collection; use `get`, `put` and `del`");
         let (method, arguments) = arguments.split_first().context("name a method of the group")?;
         let mut call = GroupCall::new(method, values(arguments)?);
         call.once = once.map(Into::into);
         call.timeout = observer.wait;
 
-        let keys = GroupKeys::read(observer, keys, out)?;
         return call_group(observer, &survey, group, &keys, &call, out).await;
     }
 

@@ -19,7 +19,7 @@ pub async fn run(observer: &Observer, args: &CursorArgs, out: &Output) -> anyhow
     let keys = GroupKeys::read(observer, &args.group.keys, out)?;
     let survey = observer.survey().await;
     let overview = observer.overview_with_notes(&survey, out);
-    let group = select::group(&overview, &args.group.group)?;
+    let group = keys.select(&overview, &args.group.group)?;
     let member = select::operated_member(observer, &survey, group, None)?;
     let outbox = select::outbox(group, args.field.as_deref())?;
 

@@ -80,8 +80,9 @@ pub async fn get(observer: &Observer, args: &EntryArgs, out: &Output) -> anyhow:
     let overview = observer.overview_with_notes(&observer.survey().await, out);
 
     if select::collection(&overview, &args.collection.name).is_err()
-        && let Ok(group) = select::group(&overview, &args.collection.name)
+        && select::has_group(&overview, &args.collection.name)
     {
+        let group = keys.select(&overview, &args.collection.name)?;
         ensure!(
             args.collection.field.is_none() && args.limit.is_none(),
             "--field and --limit are for collections; select a part of a group's state by its path"

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use mosaik::{
     GroupId, GroupKey, PeerId,
-    groups::{KeptResponses, ResultsReport},
+    groups::{KeptResponses, MemberRefusal, ResultsReport},
     inspect::{
         GroupOverview, GroupStatus, InspectError, Inspector, MemberOverview, MemberRole,
         MemberStatus, Survey, UpgradeOverview,
@@ -156,7 +156,7 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
     let keys = GroupKeys::read(observer, &args.keys, out)?;
     let survey = observer.survey().await;
     let overview = observer.overview_with_notes(&survey, out);
-    let group = select::group(&overview, &args.group)?;
+    let group = keys.select(&overview, &args.group)?;
     keys.of(group)?;
 
     let name = select::name(&group.id, &group.name);
@@ -280,7 +280,7 @@ impl ChangeRun<'_> {
         let &Self { observer, survey, group, ref name, keys, out } = self;
         let member = select::operated_member(observer, survey, group, None)?;
         let is_frozen = select::report(survey, &member, group)
-            .is_some_and(|report| report.declaration.options.contains_key("frozen"));
+            .is_some_and(|report| report.operation.refusal == Some(MemberRefusal::Frozen));
         ensure!(is_frozen, "{name} is not frozen");
         out.confirm(format_args!("{name} accepts writes again, which its final backup lacks"))
             .await?;

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use anyhow::{Context, bail, ensure};
 use mosaik::{
     GroupKey, PeerId,
+    groups::{Quorum, Storage},
     inspect::{GroupOverview, MemberOverview, MemberRole, MemberStatus, Overview, Survey},
     private::command::majority,
 };
@@ -196,10 +197,9 @@ fn without(
         .filter(|other| other.role.votes() && is_ready(other.peer))
         .count();
 
-    let option = |name| report.declaration.options.get(name).map_or("", String::as_str);
     // Such a member takes its vote along when it leaves. Others still count when they are gone.
-    let leaves = option("storage") == "memory"
-        && option("quorum").starts_with("elastic")
+    let leaves = report.operation.storage == Storage::Memory
+        && report.operation.quorum == Quorum::Elastic
         && member.status == MemberStatus::Online;
     let votes = group.votes.saturating_sub(usize::from(leaves));
 

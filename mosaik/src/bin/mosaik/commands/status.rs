@@ -47,13 +47,14 @@ pub async fn run(observer: &Observer, out: &Output) -> anyhow::Result<ExitCode> 
         ("healthy", Tone::Good, ExitCode::SUCCESS)
     };
 
-    let mut all: Vec<_> = overview.groups.iter().collect();
+    let mut all = overview.groups.clone();
     all.sort_by_key(|group| {
         (group.status == GroupStatus::Online, !lacks_member(group), group.tolerated_failures)
     });
     let online = all.iter().filter(|group| group.status == GroupStatus::Online).count();
 
     let value = json!({ "status": verdict, "peers": overview.peers, "roles": overview.roles, "groups": all, "pipelines": overview.pipelines, "findings": findings });
+    select::distinguish(&mut all);
     out.either(&value, || {
         let nodes = overview.peers.len();
         let count = all.len();
@@ -128,10 +129,10 @@ fn print_rest(more: usize, command: &str, out: &Output) -> io::Result<()> {
 
 /// Returns true if the group is not known to be online, a member is not online, or the vote of an evicted one is not replaced yet.
 fn lacks_member(group: &GroupOverview) -> bool {
-    let is_missing = |status| !matches!(status, MemberStatus::Online | MemberStatus::Unknown);
-    group.status != GroupStatus::Online
-        || group
-            .members
-            .iter()
-            .any(|member| is_missing(member.status) || member.role == MemberRole::Evicted)
+    let is_amiss = |member: &MemberOverview| match member.status {
+        MemberStatus::Online | MemberStatus::Unknown => member.role == MemberRole::Evicted,
+        MemberStatus::Unreachable => member.is_missing(),
+        _ => true,
+    };
+    group.status != GroupStatus::Online || group.members.iter().any(is_amiss)
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use mosaik::{
     PeerId, UniqueId,
-    groups::HoldReason,
+    groups::{HoldReason, MemberRefusal, Quorum},
     inspect::{
         Declaration, GroupOverview, MemberOverview, MemberReport, MemberRole, MemberStatus,
         Overview, Survey,
@@ -19,7 +19,7 @@ use crate::{
 };
 
 pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
-    let checks = SettingsCheck { observer, survey, overview: observer.overview(survey) };
+    let checks = SettingsCheck::new(observer, survey);
     let Overview { streams, functions, groups, .. } = &checks.overview;
     let all = [
         ("streams", streams.len(), checks.streams().await),
@@ -60,7 +60,7 @@ pub fn health(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         .borrow()
         .map(|skew| Finding::warning("clock", skew, "correct the clock that is wrong"));
 
-    let checks = SettingsCheck { observer, survey, overview: observer.overview(survey) };
+    let checks = SettingsCheck::new(observer, survey);
     checks
         .groups()
         .into_iter()
@@ -100,7 +100,13 @@ fn group_name(names: &GroupNames, id: &UniqueId) -> String {
     names.get(id).cloned().unwrap_or_else(|| id.short().to_string())
 }
 
-impl SettingsCheck<'_> {
+impl<'a> SettingsCheck<'a> {
+    fn new(observer: &'a Observer, survey: &'a Survey) -> Self {
+        let mut overview = observer.overview(survey);
+        select::distinguish(&mut overview.groups);
+        Self { observer, survey, overview }
+    }
+
     fn holders(&self, holders: &Holders) -> String {
         let each = holders
             .iter()
@@ -316,11 +322,9 @@ impl SettingsCheck<'_> {
 
             let may_differ = match option {
                 "quorum" => {
-                    holders.keys().all(|value| value.starts_with("strict") && value != "strict 1")
+                    reports().all(|member| matches!(member.operation.quorum, Quorum::Strict(2..)))
                 }
-                "tickets" => {
-                    reports().any(|member| member.declaration.options.contains_key("dry_run"))
-                }
+                "tickets" => reports().any(|member| member.operation.has_dry_run),
                 _ => false,
             };
             let is_refused = reports()
@@ -426,24 +430,19 @@ impl SettingsCheck<'_> {
             findings.push(Finding::problem(CHECK, text, advice));
         }
 
-        let option = |peer, option| {
-            select::report(self.survey, &peer, group)?.declaration.options.get(option)
-        };
-        if group.reported_by.and_then(|peer| option(peer, "frozen")).is_some() {
+        let operation = |peer| Some(&select::report(self.survey, &peer, group)?.operation);
+        let refusal = group.reported_by.and_then(|peer| operation(peer)?.refusal);
+        if let Some(refusal @ MemberRefusal::Frozen) = refusal {
             let advice =
                 format!("restore that backup elsewhere, or run `mosaik groups resume {name}`");
-            findings.push(Finding::problem(
-                CHECK,
-                format!("{name} is frozen by a final backup"),
-                advice,
-            ));
+            findings.push(Finding::problem(CHECK, format!("{name} {refusal}"), advice));
         }
 
         findings.extend(group.members.iter().filter_map(|member| {
             let text = format!(
                 "{} has not scrubbed {name}: {}",
                 self.observer.title(&member.peer),
-                option(member.peer, "unscrubbed")?
+                operation(member.peer)?.scrub_error.as_ref()?
             );
             Some(Finding::warning(CHECK, text, "correct the cause; it tries again by itself"))
         }));
@@ -490,9 +489,8 @@ impl SettingsCheck<'_> {
 
     /// Warns of a group that lacks a member or tolerates no failure.
     fn redundancy(&self, group: &GroupOverview) -> Option<Finding> {
-        let is_missing = |member: &&MemberOverview| {
-            member.status == MemberStatus::Unreachable && member.role != MemberRole::Evicted
-        };
+        let is_missing =
+            |member: &&MemberOverview| member.is_missing() && member.role != MemberRole::Evicted;
         let missing = self
             .observer
             .titles(group.members.iter().filter(is_missing).map(|member| &member.peer));

@@ -60,6 +60,26 @@ pub(crate) use self::{commands::CommandSender, sync::SyncFuture};
 #[debug("Group {{ id: \"{}\", leader: {:?}, committed: {}, .. }}", self.id().short(), self.leader(), self.committed())]
 pub struct Group<M: StateMachine>(Arc<MemberHandle<M>>);
 
+/// The members of a group, connected or not.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct GroupMembers {
+    /// The members that vote.
+    pub voters: Vec<PeerId>,
+    /// The others, observers included.
+    pub learners: Vec<PeerId>,
+}
+
+impl GroupMembers {
+    pub(super) fn of(core: &MemberState) -> Self {
+        let Some(node) = core.node() else { return Self::default() };
+        let members = node.current_view().members.clone();
+        let [voters, learners] = [members.voters, members.learners]
+            .map(|members| members.iter().filter_map(|member| core.peer_of(member)).collect());
+        Self { voters, learners }
+    }
+}
+
 /// The value shared by all clones of a [`Group`]. Dropping it makes the member leave.
 pub(crate) struct MemberHandle<M: StateMachine> {
     pub(crate) shared: Arc<TypedMember<M>>,
@@ -104,6 +124,12 @@ impl<M: StateMachine> Group<M> {
     #[must_use]
     pub fn is_leader(&self) -> bool {
         self.leader() == Some(self.core().local())
+    }
+
+    /// Returns the members by the last membership in this node's log; none before it has joined.
+    #[must_use]
+    pub fn members(&self) -> GroupMembers {
+        GroupMembers::of(self.core())
     }
 
     /// The members that this node is connected with.
