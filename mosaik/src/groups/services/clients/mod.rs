@@ -37,7 +37,7 @@ mod server;
 
 pub use self::history::GroupHistory;
 pub(crate) use self::{
-    connection::{ClientConnection, ClientError, ReadError, exchange, malformed},
+    connection::{ClientConnection, ClientError, MemberContact, ReadError, exchange, malformed},
     gather::{ReadOptions, WeakReads},
     health::{ClientCounts, ClientHealth},
     poll::{Poller, poll_limit, wait_for_news, wait_until_current},

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures::future::select_ok;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::protocol::{TAIL, TailEnvelope, TailRequest, TailResponse};
@@ -13,7 +14,7 @@ use crate::{
         compat::FeatureLevel,
         consensus::raft::LogMark,
         member::served_readers::WAIT,
-        services::clients::{ClientConnection, ClientError, ClientHealth, exchange},
+        services::clients::{ClientConnection, ClientError, ClientHealth, MemberContact, exchange},
     },
     id::PeerId,
     util::backoff::Backoff,
@@ -26,7 +27,10 @@ const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration:
 /// The time for a member to respond to a greeting in the first round. It doubles with each round.
 const GREETING_LIMIT: Duration = Duration::from_millis(250);
 
-/// The member that a reader tails. Members are greeted one at a time, since readers are many.
+/// The most greetings that a reader sends at once, beside the first.
+const MAX_GREETINGS: usize = 15;
+
+/// The member that a reader tails. Members are greeted one at a time while they respond, since readers are many.
 pub(super) struct TailSource {
     connection: ClientConnection,
     caller: PeerCaller<Bytes, Bytes, ()>,
@@ -35,6 +39,9 @@ pub(super) struct TailSource {
     move_at: Option<Instant>,
     /// The members that were greeted in this round.
     greeted: Vec<PeerId>,
+    /// The number of greetings since the last response. Crashed observers stay in the catalog for minutes,
+    /// so as many more are sent at once.
+    unanswered: usize,
     greeting_limit: Backoff,
     backoff: Backoff,
     /// The earliest time of the next request.
@@ -56,6 +63,7 @@ impl TailSource {
             member: None,
             move_at: None,
             greeted: Vec::new(),
+            unanswered: 0,
             greeting_limit: Backoff::new(GREETING_LIMIT, WAIT),
             backoff: Backoff::new(RETRY_PAUSES.0, RETRY_PAUSES.1),
             next_at: Instant::now(),
@@ -136,18 +144,32 @@ impl TailSource {
         Ok(self.greet_next().await.unwrap_or(member))
     }
 
-    /// Greets the next member of the round, and makes it the source if it can serve.
+    /// Greets the next members of the round, and makes the first that responds the source if it can serve.
     async fn greet_next(&mut self) -> Result<PeerId, ClientError> {
-        let Some(peer) = self.connection.members.choose(&self.greeted) else {
+        let first = self.greeted.len();
+        while self.greeted.len() <= first + self.unanswered
+            && let Some(peer) = self.connection.members.choose(&self.greeted)
+        {
+            self.greeted.push(peer);
+        }
+        if self.greeted.len() == first {
             self.greeted = Vec::from_iter(self.member);
             self.greeting_limit.pause();
             return Err(ClientError::NoMembers);
+        }
+
+        let peers = &self.greeted[first..];
+        let greetings = select_ok(peers.iter().map(|peer| Box::pin(self.connection.greet(*peer))));
+        let greeted = match timeout(self.greeting_limit.peek(), greetings).await {
+            Ok(greeted) => greeted.map(|(contact, _)| contact),
+            Err(elapsed) => Err(ClientError::Unreachable(elapsed.to_string())),
+        };
+        self.unanswered = match greeted {
+            Err(ClientError::Unreachable(_)) => MAX_GREETINGS.min(self.unanswered + peers.len()),
+            _ => 0,
         };
 
-        self.greeted.push(peer);
-        let greeted = timeout(self.greeting_limit.peek(), self.connection.greet(peer)).await;
-        let status =
-            greeted.map_err(|elapsed| ClientError::Unreachable(elapsed.to_string()))??.status;
+        let MemberContact { peer, status, .. } = greeted?;
         if !status.can_read {
             return Err(ClientError::Offline);
         }
