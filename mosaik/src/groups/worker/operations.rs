@@ -31,7 +31,7 @@ use crate::{
         },
         member::{
             condition::MemberCondition,
-            state::{Operation, OperationRequest},
+            state::{MemberState, Operation, OperationRequest},
         },
         replica::format::HoldReason,
         types::{error::Error, ids::MemberId, majority::majority},
@@ -216,15 +216,25 @@ impl Worker {
         let members = node.view().borrow().members.clone();
         let me = node.me();
         let voters = members.voters.into_iter().filter(|voter| *voter != me && is_eligible(voter));
-        let voters: BTreeMap<_, _> =
+        let voters = voters.filter(|voter| self.cx.is_bonded(voter));
+        let mut voters: BTreeMap<_, _> =
             voters.map(|voter| (voter, self.successor_rank(&voter))).collect();
 
         let worker = self.cx.reports.clone();
         let limit = self.cx.core.limit();
-        let mut seen = self.cx.core.conditions().subscribe();
-        let local = self.cx.core.local();
+        let core = self.cx.core.clone();
+        let mut seen = core.conditions().subscribe();
+        let local = core.local();
         self.cx.core.tasks().spawn("groups.transfer", async move {
-            let result = match successor(&node, &voters).await {
+            let mut chosen = successor(&node, &voters).await;
+            while let Some(to) = chosen
+                && !responds(&core, &node, to).await
+            {
+                voters.remove(&to);
+                chosen = successor(&node, &voters).await;
+            }
+
+            let result = match chosen {
                 Some(to) if voters[&to].is_confirmed => {
                     transfer(&node, to, voters.len() == 1).await
                 }
@@ -257,7 +267,6 @@ impl Worker {
 
     fn successor_rank(&self, voter: &MemberId) -> SuccessorRank {
         SuccessorRank {
-            is_bonded: self.cx.is_bonded(voter),
             is_confirmed: !needs_comparison(&self.cx, &self.peers, voter),
             is_willing: self.peers.preference(voter).unwrap_or_default()
                 == VotingPreference::Normal,
@@ -471,7 +480,6 @@ fn describe_copy(cx: &WorkerContext) -> Option<String> {
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct SuccessorRank {
-    is_bonded: bool,
     is_confirmed: bool,
     is_willing: bool,
 }
@@ -497,6 +505,14 @@ async fn successor(
         }
         sleep(timing.heartbeat / 4).await;
     }
+}
+
+/// Returns true if a voter still runs. Writes go on during this request, but not during a transfer that
+/// waits for a voter which has just stopped.
+async fn responds(core: &MemberState, node: &RaftNode, voter: MemberId) -> bool {
+    let Some(bond) = core.bond_with(&voter) else { return false };
+    let request = encode(&(node.incarnation(), MemberRequest::ScrubProgress));
+    bond.request(request, node.timing().election_max).await.is_ok()
 }
 
 async fn transfer(node: &RaftNode, to: MemberId, must_be: bool) -> Result<(), Error> {
