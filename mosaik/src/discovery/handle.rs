@@ -418,6 +418,12 @@ impl Discovery {
         Some(Duration::from_micros(purged_at.saturating_sub(self.shared().now())))
     }
 
+    /// Returns true if a peer has missed its heartbeat: it has died, or reaches no node that this one does.
+    pub(crate) fn is_silent(&self, peer: &PeerId) -> bool {
+        let due_at = self.shared().read(|state| state.heartbeat_due_at(peer));
+        due_at.is_some_and(|at| at < self.shared().now())
+    }
+
     /// Returns those of `peers` that died on this machine, each with the start of the dead run in
     /// microseconds since 1970. A peer may have restarted since.
     pub(crate) async fn died_here(&self, peers: Vec<PeerId>) -> BTreeMap<PeerId, u64> {

@@ -171,6 +171,13 @@ impl NetworkBuilder {
         self
     }
 
+    /// Applies [`join_only`](crate::groups::GroupBuilder::join_only) to all groups and collections of the
+    /// node, except those that [await a restore](Self::await_restore).
+    pub fn join_only(mut self) -> Self {
+        self.config.joins_only = true;
+        self
+    }
+
     /// Names the program's build, in 1 to 128 bytes without control characters. Default: a hash of
     /// the executable, which does not cover shared libraries.
     ///

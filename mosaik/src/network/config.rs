@@ -55,6 +55,8 @@ pub struct NetworkConfig {
     pub rotated_keys: BTreeMap<String, RotatedKeys>,
     /// The names of the groups that take no command until they are restored. Default: none.
     pub awaited_restores: Vec<String>,
+    /// True if the node founds no group or collection. Default: false.
+    pub joins_only: bool,
     /// The roles of the program, and those that the node runs. Default: none.
     pub roles: Roles,
     /// The configuration of peer discovery.
@@ -98,6 +100,7 @@ impl Default for NetworkConfig {
             rotated_secrets: None,
             rotated_keys: BTreeMap::new(),
             awaited_restores: Vec::new(),
+            joins_only: false,
             roles: Roles::default(),
             discovery: discovery::ConfigBuilder::default(),
             functions: functions::ConfigBuilder::default(),

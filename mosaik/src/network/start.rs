@@ -406,6 +406,7 @@ impl NodeContext {
             build: settings.build_id,
             roles: self.config.roles.clone(),
             storage: self.config.storage,
+            joins_only: self.config.joins_only,
             store,
             local: self.secret_key.public(),
             network_id: self.network_id,

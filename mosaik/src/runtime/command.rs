@@ -46,7 +46,7 @@ pub mod text {
 
 /// Variables that describe one particular node. An observer ignores them: with a service's key it
 /// would take that service's place in the network.
-const OF_ONE_NODE: [&str; 11] = [
+const OF_ONE_NODE: [&str; 12] = [
     "MOSAIK_SECRET_KEY_FILE",
     "MOSAIK_DATA_DIR",
     "MOSAIK_STORAGE",
@@ -56,6 +56,7 @@ const OF_ONE_NODE: [&str; 11] = [
     "MOSAIK_LABEL",
     "MOSAIK_FAILURE_DOMAIN",
     "MOSAIK_AWAIT_RESTORE",
+    "MOSAIK_JOIN_ONLY",
     "MOSAIK_PROMETHEUS_ADDR",
     "MOSAIK_CONSOLE",
 ];

@@ -220,6 +220,19 @@ pub(crate) struct MosaikFlags {
     #[arg(long, id = "mosaik-await-restore", value_name = "GROUP", value_parser = parsed::<String>)]
     pub(crate) await_restore: Vec<String>,
 
+    /// Found no group or collection, and wait for those that exist: for a node that is added, or
+    /// replaces one [env: MOSAIK_JOIN_ONLY=true]
+    #[arg(
+        long,
+        id = "mosaik-join-only",
+        value_name = "BOOL",
+        value_parser = switch,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true"
+    )]
+    pub(crate) join_only: Option<bool>,
+
     /// When groups and collections that do not say otherwise switch to newer types: automatic, or
     /// by-hand, which waits for `mosaik groups upgrade` [env: MOSAIK_UPGRADE]
     #[arg(long, id = "mosaik-upgrade", value_name = "WHEN", value_parser = parsed::<Upgrade>)]

@@ -268,6 +268,8 @@ metrics! {
         "1 if this member leads and is in contact with a quorum, else 0";
     GROUP_LAG: Gauge "mosaik.groups.raft.lag" Count Group
         "On the leader, the log entries that the slowest member has yet to receive; 0 on other members";
+    GROUP_STALENESS: Gauge "mosaik.groups.staleness_seconds" Seconds Group
+        "The time since this member or reader last had all committed commands, or since it was opened";
     GROUP_COMMITTED: Gauge "mosaik.groups.raft.committed" Count Group
         "The index of the last command that is committed and applied on this member";
     GROUP_VOTERS: Gauge "mosaik.groups.raft.committee.voters" Count Group

@@ -2,6 +2,7 @@
 
 mod carriers;
 mod doctor;
+mod namesakes;
 mod operating;
 mod results;
 mod roles;

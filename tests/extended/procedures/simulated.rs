@@ -144,9 +144,11 @@ async fn awaited_group_is_unready_and_holds_commands_until_its_restore(mut nodes
     let members = join(&nodes[..3]).await;
     let client = Ledger::client(&nodes[3], key());
     assert!(client.payments().await.is_err() && client.once(2).pay(2).await.is_err());
-    assert!(nodes[0].readiness().reasons().concat().contains("waits for `mosaik restore`"));
+    let reason = members[0].when().refusal().unwrap();
+    assert_eq!(reason, "group bank.ledger is empty, and waits for `mosaik restore`");
+    assert!(nodes[0].readiness().reasons().contains(&reason));
     let refusal = members[0].backup(Vec::new()).await.unwrap_err();
-    assert!(refusal.to_string().contains("waits for `mosaik restore`"), "{refusal}");
+    assert!(refusal.to_string().ends_with(&reason), "{refusal}");
     members[0].restore(&backup[..]).await.unwrap();
     nodes[0].readiness().wait().await.unwrap();
     assert_eq!(client.once(2).pay(2).await.unwrap(), 1);

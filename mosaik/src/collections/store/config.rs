@@ -41,6 +41,8 @@ pub struct CollectionConfig {
     pub(crate) consensus: ConsensusConfig,
     pub(crate) max_voters: usize,
     pub(crate) expected_founders: Option<usize>,
+    pub(super) joins_only: bool,
+    pub(super) max_staleness: Option<Duration>,
     pub(crate) snapshot_every: Option<u64>,
     pub(crate) member_timeout: Duration,
     /// Each with the name of its field.
@@ -65,6 +67,8 @@ impl Default for CollectionConfig {
             consensus: ConsensusConfig::default(),
             max_voters: DEFAULT_MAX_VOTERS,
             expected_founders: None,
+            joins_only: false,
+            max_staleness: None,
             snapshot_every: None,
             member_timeout: Duration::from_secs(10),
             keep: Vec::new(),
@@ -148,6 +152,19 @@ impl CollectionConfig {
     /// See [`with_expected_founders`](crate::groups::GroupBuilder::with_expected_founders) of groups.
     pub const fn with_expected_founders(mut self, writers: usize) -> Self {
         self.expected_founders = Some(writers);
+        self
+    }
+
+    /// Like [`join_only`](crate::groups::GroupBuilder::join_only) of groups.
+    pub const fn join_only(mut self) -> Self {
+        self.joins_only = true;
+        self
+    }
+
+    /// Like [`set_max_staleness`](crate::groups::GroupReader::set_max_staleness) of a group's reader. It has
+    /// no effect on a client.
+    pub const fn with_max_staleness(mut self, limit: Duration) -> Self {
+        self.max_staleness = Some(limit);
         self
     }
 

@@ -160,6 +160,7 @@ impl StoreSpec<'_> {
             storage: groups.storage_of(config.storage, zone.is_some()),
             max_voters: config.max_voters,
             expected_founders: config.expected_founders,
+            joins_only: config.joins_only,
             snapshot_every: config.snapshot_every,
             has_outbox: self.topics().next().is_some(),
             validators,
@@ -212,6 +213,10 @@ impl Store {
         let joined = checked
             .map_err(FailureCause::Declaration)
             .and_then(|()| Ok(network.groups().join_with(config.clone(), create)?));
+
+        if let (Ok(store), Some(limit)) = (&joined, options.max_staleness) {
+            store.member().limit_staleness(limit);
+        }
 
         let refused = match joined {
             Ok(store) if !store.published.is_of(&spec.kinds()) => FailureCause::Declaration(

@@ -248,6 +248,12 @@ impl CatalogPeer {
         self.alive_at().saturating_add(rules.patience(interval, size))
     }
 
+    pub(super) fn heartbeat_due_at(&self, rules: &Rules, size: usize) -> u64 {
+        let own = u64::try_from(rules.interval(size).as_micros()).unwrap_or(u64::MAX);
+        let interval = self.beat.as_ref().map_or(own, Beat::interval);
+        self.alive_at().saturating_add(interval).saturating_add(interval / 2)
+    }
+
     /// Returns the date of the next expiry.
     pub(super) fn deadline(&self, rules: &Rules, size: usize) -> Option<u64> {
         let silent =

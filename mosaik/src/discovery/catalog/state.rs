@@ -129,6 +129,11 @@ impl CatalogState {
         Some(known.silent_at(&self.rules, self.size()))
     }
 
+    /// Returns the date by which a running peer has sent its next heartbeat, with the default jitter.
+    pub(crate) fn heartbeat_due_at(&self, peer: &PeerId) -> Option<u64> {
+        Some(self.known.get(peer)?.heartbeat_due_at(&self.rules, self.size()))
+    }
+
     /// Returns true if the peer's heartbeat names a record version that this node lacks.
     pub(crate) fn is_missing(&self, peer: &PeerId) -> bool {
         self.known.get(peer).is_some_and(CatalogPeer::is_missing)

@@ -34,23 +34,23 @@ pub(crate) type DeadPeerStartTimes = BTreeMap<PeerId, u64>;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StatusWithFormats {
     pub(crate) formation: FormationStatus,
-    /// `None` from a release without formats.
     #[serde(deserialize_with = "schema::or_default")]
     pub(crate) formats: Option<FormatClaim>,
-    /// `None` from a release without builds.
     #[serde(deserialize_with = "schema::or_default")]
     pub(crate) results: Option<ResultsClaim>,
-    /// `None` from a release that bonds only with an equal one.
     #[serde(deserialize_with = "schema::or_default")]
     pub(crate) quorum: Option<Quorum>,
     /// See [`FormationStatus::is_restored`]; false from an older release.
     #[serde(deserialize_with = "schema::or_default")]
     pub(crate) is_restored: bool,
+    #[serde(deserialize_with = "schema::or_default")]
+    pub(crate) joins_only: bool,
 }
 
 pub(crate) fn encode_status(core: &MemberState, formation: FormationStatus) -> Bytes {
     encode(&StatusWithFormats {
         is_restored: formation.is_restored,
+        joins_only: formation.joins_only,
         formation,
         formats: Some(core.formats().claim()),
         results: Some(core.results().read(ResultsState::claim)),

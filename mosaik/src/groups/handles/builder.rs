@@ -300,6 +300,7 @@ impl<'g> GroupBuilder<'g> {
             storage: groups.storage_of(options.storage, zone.is_some()),
             max_voters: options.max_voters.unwrap_or(DEFAULT_MAX_VOTERS),
             expected_founders: options.expected_founders,
+            joins_only: options.joins_only,
             snapshot_every: options.snapshot_every,
             has_outbox: machine.has_outbox,
             validators: options.validators,
@@ -383,6 +384,13 @@ impl<M> GroupBuilder<'_, M> {
     /// together, and the others join afterwards.
     pub const fn with_expected_founders(mut self, founders: usize) -> Self {
         self.options.expected_founders = Some(founders);
+        self
+    }
+
+    /// Never founds the group, and waits until it finds one. Use it on a node that is added or replaces
+    /// another: while all members are down, such nodes would otherwise found an empty copy.
+    pub const fn join_only(mut self) -> Self {
+        self.options.joins_only = true;
         self
     }
 

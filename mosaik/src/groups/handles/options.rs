@@ -20,6 +20,7 @@ pub(super) struct GroupOptions {
     pub(super) storage: Option<Storage>,
     pub(super) max_voters: Option<usize>,
     pub(super) expected_founders: Option<usize>,
+    pub(super) joins_only: bool,
     pub(super) snapshot_every: Option<u64>,
     pub(super) validators: Vec<Arc<dyn TicketValidator>>,
     /// Those of the validators that only the attribute names.

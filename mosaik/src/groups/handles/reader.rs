@@ -122,6 +122,13 @@ impl<M: StateMachine> GroupReader<M> {
         self.0.staleness()
     }
 
+    /// Makes the node unready while the [staleness](Self::staleness) exceeds `limit`, as checked at each
+    /// heartbeat. Without it, a reader that is cut off stays ready. Choose at least 5 s: a healthy reader's
+    /// staleness reaches a few heartbeats, or 2 s if it tails a member, and grows during an election.
+    pub fn set_max_staleness(&self, limit: Duration) {
+        self.0.core().limit_staleness(limit);
+    }
+
     /// Returns the group id.
     #[must_use]
     pub fn id(&self) -> &GroupId {

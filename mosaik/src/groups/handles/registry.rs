@@ -29,7 +29,7 @@ use crate::{
         },
         health::status::{FailureCause, MemberHealth, report_unreadable},
         member::{
-            caller::GroupCallerParts,
+            caller::{GroupCallerParts, LeaderCounts},
             results::MemberResults,
             state::{MemberState, MemberWriter, OperationRequest},
             typed::TypedMember,
@@ -84,6 +84,7 @@ pub(crate) struct GroupsParts {
     pub(crate) roles: Roles,
     /// The storage of groups that name none.
     pub(crate) storage: Storage,
+    pub(crate) joins_only: bool,
     /// `None` without a data directory.
     pub(crate) store: Option<DiskStore>,
     pub(crate) local: PeerId,
@@ -147,6 +148,8 @@ pub(crate) struct Registry {
     /// The state machines that have been warned of the default quorum.
     pub(super) default_quorums: Mutex<BTreeSet<TypeId>>,
     pub(crate) storage: Storage,
+    joins_only: bool,
+    leaders: Arc<LeaderCounts>,
     store: Option<DiskStore>,
     local: PeerId,
     network_id: NetworkId,
@@ -187,6 +190,8 @@ impl Registry {
             recorder: OnceLock::new(),
             default_quorums: Mutex::default(),
             storage: parts.storage,
+            joins_only: parts.joins_only,
+            leaders: Arc::default(),
             store: parts.store,
             local: parts.local,
             network_id: parts.network_id,
@@ -427,7 +432,8 @@ impl Registry {
 
     fn new_caller(&self, config: GroupConfig, tasks: Tasks) -> Arc<GroupCaller> {
         GroupCaller::new(GroupCallerParts {
-            config,
+            config: GroupConfig { joins_only: config.joins_only || self.joins_only, ..config },
+            leaders: self.leaders.clone(),
             local: self.local,
             discovery: self.discovery.clone(),
             shutdown: self.shutdown.clone(),

@@ -26,6 +26,7 @@ pub(crate) struct OutsiderView {
     /// True if its Raft node runs and has no term yet, which a leader's first message sets.
     pub(crate) awaits_leader: bool,
     pub(crate) is_observer: bool,
+    pub(crate) joins_only: bool,
     /// `Strict(n)`; `None` is elastic.
     pub(crate) strict: Option<usize>,
     pub(crate) founding_quorum: FoundingQuorum,
@@ -64,10 +65,11 @@ pub(crate) fn outside_incarnation(peers: &PeerStatuses<'_>, view: OutsiderView) 
     let needed = match quorum {
         FoundingQuorum::Voters => view.strict?,
         FoundingQuorum::Members(needed) => needed,
+        FoundingQuorum::Promised if view.joins_only => return Some(Outage::NothingToJoin),
         FoundingQuorum::Promised => return Some(Outage::Removed),
     };
 
-    let candidates = || statuses().filter(|status| !status.observer);
+    let candidates = || statuses().filter(|status| status.is_founder());
     let others = candidates().filter(|status| status.founding_quorum != quorum).count();
     let founders = 1 + candidates().count() - others;
     (founders < needed).then_some(match others {

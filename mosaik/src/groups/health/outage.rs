@@ -36,6 +36,8 @@ pub(crate) enum Outage {
     FoundersDisagree { founders: usize, needed: usize, others: usize },
     /// This node was removed from a group with `expected_founders`, and reaches no member.
     Removed,
+    /// This node founds nothing, and reaches no member.
+    NothingToJoin,
     /// This member refuses a bond for lack of capacity, or leads and does not add this node.
     NotAdmitted { by: PeerId },
     /// This member leads a group that is not full, and has not added this node.
@@ -91,6 +93,10 @@ impl Outage {
                 "{name}: this node was removed, and none of its {noun} can be reached to join again; \
                  if they are gone for good, restart this node"
             ),
+            Self::NothingToJoin => format!(
+                "{name}: this node only joins, and none of its {noun} can be reached; start them. \
+                 If the group is new or gone for good, start this node without --join-only"
+            ),
             Self::NotAdded { by } => format!(
                 "{name}: its leader {} has not added this node yet; check the load and the disks of \
                  both, and the leader's log. A reader also waits while the group awaits a restore",
@@ -111,7 +117,7 @@ impl From<Outage> for GroupEvent {
             Outage::QuorumLost { left, voters, needed } => {
                 Self::QuorumLost { left, voters, needed }
             }
-            Outage::NoVoters | Outage::Removed => Self::NoVoters,
+            Outage::NoVoters | Outage::Removed | Outage::NothingToJoin => Self::NoVoters,
             Outage::NotAdmitted { by } | Outage::NotAdded { by } => Self::NotAdmitted { by },
             Outage::TooFewFounders { founders, needed }
             | Outage::FoundersDisagree { founders, needed, .. } => {

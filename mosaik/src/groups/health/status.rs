@@ -149,6 +149,10 @@ impl MemberHealth {
         is_due
     }
 
+    pub(crate) fn readiness(&self) -> &Readiness {
+        self.guard.readiness()
+    }
+
     pub(crate) fn age(&self) -> Duration {
         self.opened_at.elapsed()
     }

@@ -1,6 +1,7 @@
 //! The state that any caller of a group needs, whether it is a member or a client.
 
 use std::{
+    collections::BTreeMap,
     sync::{Arc, OnceLock},
     time::Duration,
 };
@@ -54,9 +55,31 @@ pub(crate) enum CallAbort {
     Ended,
 }
 
+/// The number of a node's groups that each peer leads.
+#[derive(Debug, Default)]
+pub(crate) struct LeaderCounts(Mutex<BTreeMap<PeerId, usize>>);
+
+impl LeaderCounts {
+    pub(crate) fn of(&self, peer: &PeerId) -> usize {
+        self.0.lock().get(peer).copied().unwrap_or(0)
+    }
+
+    fn on_change(&self, before: Option<PeerId>, now: Option<PeerId>) {
+        let mut counts = self.0.lock();
+        counts.retain(|peer, count| {
+            *count -= usize::from(before == Some(*peer));
+            *count > 0
+        });
+        if let Some(leader) = now {
+            *counts.entry(leader).or_default() += 1;
+        }
+    }
+}
+
 /// The arguments of [`GroupCaller::new`].
 pub(crate) struct GroupCallerParts {
     pub(crate) config: GroupConfig,
+    pub(crate) leaders: Arc<LeaderCounts>,
     pub(crate) local: PeerId,
     pub(crate) discovery: Discovery,
     pub(crate) shutdown: Shutdown,
@@ -78,6 +101,7 @@ pub(crate) struct GroupCaller {
     pub(super) condition: watch::Sender<MemberCondition>,
     /// The last diagnosis of why it is offline: a sentence with the group's name.
     offline_cause: Mutex<Option<String>>,
+    pub(crate) leaders: Arc<LeaderCounts>,
     pub(crate) reader: ReaderControl,
     failure: OnceLock<GroupFailure>,
     shutdown: Shutdown,
@@ -87,11 +111,12 @@ pub(crate) struct GroupCaller {
 
 impl GroupCaller {
     pub(crate) fn new(parts: GroupCallerParts) -> Arc<Self> {
-        let GroupCallerParts { config, local, discovery, shutdown, random, tasks } = parts;
+        let GroupCallerParts { config, leaders, local, discovery, shutdown, random, tasks } = parts;
         Arc::new(Self {
             formats: Arc::new(MemberFormats::new(config.formats.clone(), config.upgrade)),
             reader: ReaderControl::new(config.preference == LeadershipPreference::Observer),
             config,
+            leaders,
             local,
             discovery,
             queue: Arc::new(Queue::new()),
@@ -212,6 +237,16 @@ impl GroupCaller {
         cause.or_else(|| Some(format!("{} {refusal}", self.config.title.name)))
     }
 
+    /// Wakes the watchers even if nothing has changed: some wait for the Raft node, which has no channel.
+    pub(super) fn replace_status(&self, status: LeaderStatus) {
+        self.condition.send_modify(|known| {
+            if known.leader != status.leader {
+                self.leaders.on_change(known.leader, status.leader);
+            }
+            known.status = status;
+        });
+    }
+
     pub(crate) fn set_offline_cause(&self, cause: Option<String>) {
         *self.offline_cause.lock() = cause;
     }
@@ -234,7 +269,7 @@ impl GroupCaller {
     /// Fails all calls from now on.
     pub(crate) fn close(&self) {
         self.queue.end();
-        self.condition.send_modify(|known| known.status = LeaderStatus::default());
+        self.replace_status(LeaderStatus::default());
     }
 
     /// Checks a call against the limits and, if there is capacity, queues it at once, in call

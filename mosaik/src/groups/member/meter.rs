@@ -7,7 +7,7 @@ use std::sync::{
 
 use tokio::time::Instant;
 
-use super::{condition::LeaderStatus, state::MemberState};
+use super::{condition::LeaderStatus, staleness::staleness, state::MemberState};
 use crate::{
     groups::{
         consensus::bonds::Traffic,
@@ -142,6 +142,7 @@ impl Metered for Meter {
             (&telemetry::GROUP_TERM, seen.term.0),
             (&telemetry::GROUP_LEADER, u64::from(seen.leader == Some(core.local()))),
             (&telemetry::GROUP_LAG, lag.unwrap_or(0)),
+            (&telemetry::GROUP_STALENESS, staleness(core).min(core.health().age()).as_secs()),
             (&telemetry::GROUP_COMMITTED, core.applied().index().0),
             (&telemetry::GROUP_ONCE_KEYS, core.monitors().keys.usage().count as u64),
             (&telemetry::GROUP_ONCE_FILL, state.once_percent),

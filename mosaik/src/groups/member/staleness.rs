@@ -1,8 +1,8 @@
 //! The time at which a member's or a reader's state was last known to be current.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::{condition::Access, state::MemberState};
 use crate::util::sync::Mutex;
@@ -34,4 +34,29 @@ pub(crate) fn was_current(core: &MemberState) -> bool {
 pub(crate) fn staleness(core: &MemberState) -> Duration {
     record_freshness(core);
     core.service::<LastCurrent>().0.lock().map_or(Duration::MAX, |at| at.elapsed())
+}
+
+/// The limit that a program has set for the staleness.
+#[derive(Default)]
+struct MaxStaleness(Mutex<Option<Duration>>);
+
+impl MemberState {
+    /// Keeps the node unready whenever the state is older than the latest limit, until the member ends.
+    pub(crate) fn limit_staleness(self: &Arc<Self>, limit: Duration) {
+        if self.service::<MaxStaleness>().0.lock().replace(limit).is_some() {
+            return;
+        }
+
+        let (core, guard) = (self.clone(), self.health().readiness().guard());
+        self.tasks().spawn("groups.staleness", async move {
+            loop {
+                let limit = core.service::<MaxStaleness>().0.lock().unwrap_or(limit);
+                let name = &core.config().title.name;
+                guard.set((staleness(&core) > limit).then(|| format!(
+                    "{name} is staler than its limit of {limit:?}; check the group, and this node's link to it"
+                )));
+                sleep(core.config().consensus().heartbeat_interval).await;
+            }
+        });
+    }
 }

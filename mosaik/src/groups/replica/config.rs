@@ -43,6 +43,7 @@ pub struct GroupConfig {
     pub(crate) storage: Storage,
     pub(crate) max_voters: usize,
     pub(crate) expected_founders: Option<usize>,
+    pub(crate) joins_only: bool,
     /// `None` unless the program has set it.
     pub(crate) snapshot_every: Option<u64>,
     /// True if the state has an outbox or a topic.

@@ -23,7 +23,7 @@ async fn founded() -> (Vec<Network>, Group<Sum>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn crashed_founder_counts_until_it_is_forgotten() {
+async fn crashed_founder_counts_until_it_has_missed_its_heartbeat() {
     let (lines, _keeping) = LogLines::keep();
     let (nodes, _group) = founded().await;
     nodes.crash(0);
@@ -32,7 +32,7 @@ async fn crashed_founder_counts_until_it_is_forgotten() {
     let too_many = GroupEvent::TooManyFounders { founders: 2, limit: 1 };
     while within(30, events.recv()).await.unwrap() != too_many {}
     assert!(lines.count("not connected, and still counted: ") > 0);
-    within(400, group.when().online()).await;
+    within(90, group.when().online()).await;
 }
 
 #[tokio::test(start_paused = true)]

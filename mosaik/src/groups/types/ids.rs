@@ -5,7 +5,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    id::{PeerId, UniqueId},
+    id::{GroupId, PeerId, UniqueId},
     util::fmt::ShortFmtExt,
 };
 
@@ -111,4 +111,10 @@ impl fmt::Display for IncarnationId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.random[..4].iter().try_for_each(|byte| write!(f, "{byte:02x}"))
     }
+}
+
+/// Breaks ties between the nodes that could found or lead a group: the lowest value wins. It differs from
+/// group to group, so that no node wins in all.
+pub(crate) fn precedence(group: &GroupId, peer: &PeerId) -> UniqueId {
+    group.derive(peer.as_bytes())
 }

@@ -103,6 +103,11 @@ impl MembershipChanges {
         self.leading
     }
 
+    /// Records that a writer has bonded, or else that it leads or has gone.
+    pub(super) fn set_returned(&mut self, member: MemberId, has_returned: bool) {
+        self.autopilot.set_returned(member, has_returned);
+    }
+
     pub(super) fn request_join(&mut self, member: MemberId) {
         self.joining.insert(member);
     }

@@ -40,6 +40,7 @@ impl Worker {
             BondEvent::Up(bond) => self.on_bonded(bond).await,
             BondEvent::Down { bond, reason } => {
                 tracing::debug!(peer = %bond.peer().fmt_short(), %reason, "a bond has ended");
+                self.changes.set_returned(bond.member(), false);
                 self.on_unbonded(&bond).await;
             }
             BondEvent::Status { from, status } => {
@@ -91,6 +92,8 @@ impl Worker {
         }
 
         self.cx.publish_bonds();
+        let is_open = self.raft.active().is_some_and(|active| active.flags().open);
+        self.changes.set_returned(bond.member(), is_open && !bond.is_observer());
         self.ticks.soon();
         self.cx.core.emit(GroupEvent::Bonded(peer));
 
@@ -123,9 +126,9 @@ impl Worker {
     /// Returns a peer's status, unless it is malformed or names a format that only another handshake
     /// can bring.
     fn record_status(&mut self, peer: PeerId, status: &[u8]) -> Option<FormationStatus> {
-        let StatusWithFormats { mut formation, formats, results, quorum, is_restored } =
+        let StatusWithFormats { mut formation, formats, results, quorum, is_restored, joins_only } =
             decode(status)?;
-        formation.is_restored = is_restored;
+        (formation.is_restored, formation.joins_only) = (is_restored, joins_only);
 
         let mut ids = formats.iter().flat_map(|claim| claim.ids());
         if self.peers.claim(&peer) != formats
@@ -396,7 +399,9 @@ impl Worker {
     /// Passes the dead peers that have not restarted to the formation.
     pub(super) async fn update_dead_peers(&mut self) {
         let replaces_members = self.cx.core.awaits_restore() && self.raft.active().is_none();
-        if self.dead_peers.is_empty() && !replaces_members {
+        let config = self.cx.config();
+        let forgets_promises = spec::strict(config).is_some() && !spec::is_on_disk(config);
+        if self.dead_peers.is_empty() && !replaces_members && !forgets_promises {
             return;
         }
 
@@ -404,11 +409,15 @@ impl Worker {
         let mut dead =
             self.dead_peers.still_dead(|peer| Some(catalog.get(peer)?.update_version().start()));
 
-        // An operator who asks for a restore has stopped the old members.
+        // An operator who asks for a restore has stopped the old members. Otherwise a node that this one
+        // cannot reach may still run, which its heartbeats show if any node passes them on.
+        let is_dead = |peer: &&PeerId| {
+            self.cx.bonds.last_end(peer) == Some(CloseReason::TimedOut)
+                && self.cx.bonds.get(peer).is_none()
+                && (replaces_members || forgets_promises && self.cx.discovery.is_silent(peer))
+        };
+        dead.extend(self.peers.candidates().iter().filter(is_dead));
         if replaces_members {
-            let is_silent =
-                |peer: &&PeerId| self.cx.bonds.last_end(peer) == Some(CloseReason::TimedOut);
-            dead.extend(self.peers.candidates().iter().filter(is_silent));
             self.ticks.within(PROBE_INTERVAL);
         }
 

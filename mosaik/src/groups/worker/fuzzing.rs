@@ -78,6 +78,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         lineage: Default::default(),
         founding_quorum: FoundingQuorum::Members(11),
         is_restored: false,
+        joins_only: false,
     };
     let statuses =
         Decoder::new("groups/status", |bytes| decode::<StatusWithFormats>(bytes).is_some())
@@ -87,6 +88,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
                 formation: status,
                 formats: None,
                 is_restored: true,
+                joins_only: true,
                 results: Some(ResultsClaim::default()),
             }));
 

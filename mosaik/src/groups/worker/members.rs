@@ -28,7 +28,10 @@ use crate::{
             raft::{MemberProgress, MembershipConfig, RaftNode, Role},
         },
         health::event::{GroupEvent, MembershipReason},
-        types::{error::Error, ids::MemberId},
+        types::{
+            error::Error,
+            ids::{MemberId, precedence},
+        },
     },
     id::{PeerId, UniqueId},
     system::clock::to_delta,
@@ -207,7 +210,10 @@ impl Worker {
             false => VotingPreference::Observer,
         };
 
+        let peer = self.cx.core.peer_of(id);
         Member {
+            precedence: peer.map(|peer| precedence(&self.cx.config().id, &peer)),
+            led_groups: peer.map_or(0, |peer| self.cx.core.leaders.of(&peer)),
             matched: progress.and_then(|progress| progress.matched),
             acknowledged: progress.and_then(|progress| progress.acknowledged),
             preference: self.preference_of(id).unwrap_or(unknown),

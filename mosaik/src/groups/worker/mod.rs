@@ -346,6 +346,9 @@ impl Worker {
             if self.formation.has_too_many_founders() {
                 self.update_non_founders().await;
                 self.update_dead_peers().await;
+            } else if self.cx.core.is_observer() && !self.cx.core.serves(Access::LogEntry) {
+                // It keeps others from founding until it has given its voters up.
+                self.update_dead_peers().await;
             }
             if self.startup.is_waiting() || self.missed_rotation.unreadable_reason().is_some() {
                 self.drive(Input::Tick).await;
@@ -428,6 +431,9 @@ impl Worker {
     async fn poll_raft(&mut self) {
         let Some(active) = self.raft.active_mut() else { return self.publish_status() };
         let failure = active.mark_seen();
+        if let Some(leader) = active.view().leader {
+            self.changes.set_returned(leader, false);
+        }
         if let Some(pause) = active.check_lag(&self.cx, &self.peers) {
             self.ticks.within(pause);
         }

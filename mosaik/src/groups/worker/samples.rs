@@ -68,5 +68,6 @@ pub(super) fn status(number: u8, incarnation: Option<IncarnationId>) -> Formatio
         lineage: Default::default(),
         founding_quorum: Default::default(),
         is_restored: false,
+        joins_only: false,
     }
 }

@@ -11,7 +11,7 @@ const HEADINGS: [(&str, &[&str]); 7] = [
     ),
     ("Addresses", &["bind", "advertise", "relay", "tcp-lanes"]),
     ("Describing the node", &["tag", "label", "failure-domain"]),
-    ("Storage", &["data-dir", "storage", "await-restore"]),
+    ("Storage", &["data-dir", "storage", "await-restore", "join-only"]),
     ("Rollouts", &["upgrade", "build-id", "shutdown-timeout", "shutdown-delay"]),
     ("Monitoring", &["prometheus-addr", "inspection", "verbose"]),
 ];

@@ -57,6 +57,7 @@ pub(crate) struct ProgramSettings {
     upgrade: Upgrade,
     build_id: Option<String>,
     pub(crate) awaited_restores: Vec<String>,
+    joins_only: bool,
     rotated_secrets: Option<RotatedKeys>,
     rotated_keys: Vec<(String, RotatedKeys)>,
     pub(crate) relays: RelayMode,
@@ -155,6 +156,10 @@ impl ProgramSettings {
                 )?,
             },
             relays: relays::mode(or_else(flags.relay, || env.list("MOSAIK_RELAY", "URL", parsed))?),
+            joins_only: match flags.join_only {
+                Some(joins_only) => joins_only,
+                None => env.flag("MOSAIK_JOIN_ONLY")?.unwrap_or_default(),
+            },
             tcp_lanes: match flags.tcp_lanes {
                 Some(is_used) => is_used,
                 None => env.flag("MOSAIK_TCP_LANES")?.unwrap_or_default(),
@@ -249,6 +254,9 @@ impl ProgramSettings {
             builder = builder.with_rotated_keys(group, *keys);
         }
         builder = self.awaited_restores.iter().fold(builder, NetworkBuilder::await_restore);
+        if self.joins_only {
+            builder = builder.join_only();
+        }
         if self.offline {
             builder = builder.offline();
         }

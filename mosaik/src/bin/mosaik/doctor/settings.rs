@@ -19,7 +19,7 @@ use crate::{
 };
 
 pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
-    let checks = SettingsCheck::new(observer, survey);
+    let checks = SettingsCheck { observer, survey, overview: observer.overview(survey) };
     let Overview { streams, functions, groups, .. } = &checks.overview;
     let all = [
         ("streams", streams.len(), checks.streams().await),
@@ -60,7 +60,7 @@ pub fn health(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         .borrow()
         .map(|skew| Finding::warning("clock", skew, "correct the clock that is wrong"));
 
-    let checks = SettingsCheck::new(observer, survey);
+    let checks = SettingsCheck { observer, survey, overview: observer.overview(survey) };
     checks
         .groups()
         .into_iter()
@@ -100,11 +100,14 @@ fn group_name(names: &GroupNames, id: &UniqueId) -> String {
     names.get(id).cloned().unwrap_or_else(|| id.short().to_string())
 }
 
-impl<'a> SettingsCheck<'a> {
-    fn new(observer: &'a Observer, survey: &'a Survey) -> Self {
-        let mut overview = observer.overview(survey);
-        select::distinguish(&mut overview.groups);
-        Self { observer, survey, overview }
+impl SettingsCheck<'_> {
+    /// Adds the group's id to a finding, if another group has its name.
+    fn about(&self, group: &GroupOverview, mut finding: Finding) -> Finding {
+        let is_namesake = |other: &GroupOverview| other.name == group.name && other.id != group.id;
+        if group.name.is_some() && self.overview.groups.iter().any(is_namesake) {
+            finding.text += &format!(" (group {})", group.id.short());
+        }
+        finding
     }
 
     fn holders(&self, holders: &Holders) -> String {
@@ -276,7 +279,9 @@ impl<'a> SettingsCheck<'a> {
             .collect();
         findings.extend(self.differing_options(&names));
         findings.extend(self.split_groups(&names));
-        findings.extend(self.overview.groups.iter().flat_map(|group| self.group(group)));
+        for group in &self.overview.groups {
+            findings.extend(self.group(group).into_iter().map(|found| self.about(group, found)));
+        }
 
         for (peer, member) in self.members() {
             if member.has_storage_failed && member.failure().is_none() {
@@ -506,7 +511,7 @@ impl<'a> SettingsCheck<'a> {
         };
 
         let name = select::name(&group.id, &group.name);
-        Some(Finding::warning("quorum", format_args!("{name} {text}"), advice))
+        Some(self.about(group, Finding::warning("quorum", format_args!("{name} {text}"), advice)))
     }
 
     /// Warns of groups at risk, of nodes that are not ready, and of clients that are offline.

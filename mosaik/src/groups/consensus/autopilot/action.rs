@@ -27,7 +27,7 @@ pub(crate) enum Reason {
     Silent,
     /// The leader prefers not to lead.
     Reluctant,
-    /// The votes are spread over more failure domains.
+    /// The votes are spread over more failure domains, or the leaders over more nodes.
     Spread,
 }
 

@@ -1,6 +1,7 @@
 //! The rules by which a leader chooses the next membership change.
 
 use std::{
+    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     time::Duration,
 };
@@ -30,6 +31,8 @@ pub(crate) struct Autopilot {
     deferred_removals: BTreeMap<MemberId, Reason>,
     needed: BTreeSet<MemberId>,
     transferred: Option<Instant>,
+    /// The writers that have bonded with the open group, and have not led it since. Followers keep this too.
+    returned: BTreeSet<MemberId>,
     /// The end of the log when this leader first saw the incarnation open. A learner must reach it
     /// before it votes, or it could mistake the incarnation for a founding and leave it.
     opened_by: Option<u64>,
@@ -40,7 +43,15 @@ impl Autopilot {
         let health = Health::default();
         let deferred_removals = BTreeMap::new();
         let needed = BTreeSet::new();
-        Self { settings, health, deferred_removals, needed, transferred: None, opened_by: None }
+        Self {
+            settings,
+            health,
+            deferred_removals,
+            needed,
+            returned: BTreeSet::new(),
+            transferred: None,
+            opened_by: None,
+        }
     }
 
     /// See [`Settings::fresh`].
@@ -55,6 +66,14 @@ impl Autopilot {
         self.needed.clear();
         self.transferred = None;
         self.opened_by = None;
+    }
+
+    pub(crate) fn set_returned(&mut self, member: MemberId, has_returned: bool) {
+        if has_returned {
+            self.returned.insert(member);
+        } else {
+            self.returned.retain(|other| !other.is_same_peer(&member));
+        }
     }
 
     /// Returns the voters that are due for removal, and stay only because `Strict(n)` needs n
@@ -87,6 +106,7 @@ impl Autopilot {
             && !view.joint
             && self.add_learner(view).is_none()
             && self.better_spread(view, now).is_none()
+            && self.better_leader(view).is_none()
             && view.voters.union(&view.learners).all(|member| self.is_good(view, member, now))
             && view.voters.len()
                 == wanted_voters(view.voters.len() + spares, self.settings.max_voters)
@@ -131,7 +151,8 @@ impl Autopilot {
             .or_else(|| self.add_learner(view))
             .or_else(|| self.even_out(view, now))
             .or_else(|| self.spread(view, now))
-            .or_else(|| self.prefer(view, now));
+            .or_else(|| self.prefer(view, now))
+            .or_else(|| self.hand_back(view, now));
         action.into_iter().collect()
     }
 
@@ -218,6 +239,7 @@ impl Autopilot {
                     !state.is_unconfirmed,
                     state.preference == VotingPreference::Normal,
                     state.matched,
+                    Reverse(state.precedence),
                 )
             })
             .copied()
@@ -424,6 +446,27 @@ impl Autopilot {
             subjects,
             reason: Reason::Spread,
         })
+    }
+
+    /// Returns the voter with the first precedence, if it has returned or joined, and leads at least two
+    /// groups fewer than this node. So each such transfer evens the nodes out, a single group stays where
+    /// it is, and so does one that an operator has moved away from that voter.
+    fn better_leader(&self, view: &AutopilotView) -> Option<MemberId> {
+        let state = |member: &MemberId| health::state(view, member);
+        let willing =
+            view.voters.iter().filter(|voter| state(voter).preference == VotingPreference::Normal);
+        let first = willing.min_by_key(|voter| state(voter).precedence)?;
+        let evens_out = state(first).led_groups + 1 < state(&view.me).led_groups;
+        (evens_out && self.returned.contains(first)).then_some(*first)
+    }
+
+    fn hand_back(&mut self, view: &AutopilotView, now: Instant) -> Option<Action> {
+        let to = self.better_leader(view)?;
+        let is_ready = self.is_good(view, &to, now)
+            && self.health.is_stable(&self.settings, &to, now)
+            && !health::state(view, &to).is_unconfirmed;
+        (is_ready && self.returned.remove(&to))
+            .then_some(Action::Transfer { to, reason: Reason::Spread })
     }
 
     fn prefer(&mut self, view: &AutopilotView, now: Instant) -> Option<Action> {

@@ -66,4 +66,8 @@ pub(crate) struct Member {
     pub(crate) evict: bool,
     /// A hash of its failure domain, if it names one.
     pub(crate) domain: Option<UniqueId>,
+    /// Among voters that are otherwise equal, the one with the lowest value leads.
+    pub(crate) precedence: Option<UniqueId>,
+    /// The number of this node's groups that its node leads.
+    pub(crate) led_groups: usize,
 }

@@ -2,12 +2,16 @@
 
 use std::time::Duration;
 
-use crate::groups::{consensus::raft::Timing, types::majority::majority};
+use crate::{
+    groups::{consensus::raft::Timing, types::majority::majority},
+    id::GroupId,
+};
 
 /// The configuration of a formation. The worker lengthens most of the default timeouts for groups
 /// with a long leader lease.
 #[derive(Clone, Debug)]
 pub(crate) struct Config {
+    pub(crate) group: GroupId,
     /// `Strict(n)`; `None` is elastic.
     pub(crate) strict: Option<usize>,
     pub(crate) max_voters: usize,
@@ -22,6 +26,8 @@ pub(crate) struct Config {
     /// True from the loss of this node's stored log until it is a member again. It founds nothing
     /// meanwhile: that log may have been the last copy.
     pub(crate) has_lost_log: bool,
+    /// True if this node never founds.
+    pub(crate) joins_only: bool,
     /// True if this node was started for a restore, and has seen no state yet.
     pub(crate) awaits_restore: bool,
     /// The Raft timing of an incarnation that this node founds.
@@ -30,7 +36,7 @@ pub(crate) struct Config {
     pub(crate) bootstrap_delay: Duration,
     /// The time at which the formation is created, in microseconds since 1970.
     pub(crate) date_us: u64,
-    /// The founding delay that this node adds for each idle candidate with a smaller `PeerId`.
+    /// The founding delay that this node adds for each idle candidate that precedes it.
     pub(crate) stagger: Duration,
     /// The longest time that a founder waits for more voters than it needs.
     pub(crate) gather_for: Duration,
@@ -52,6 +58,7 @@ pub(crate) struct Config {
 impl Config {
     pub(crate) fn new(strict: Option<usize>, max_voters: usize) -> Self {
         Self {
+            group: GroupId::zero(),
             strict,
             max_voters: max_voters.max(1),
             expected_founders: None,
@@ -59,6 +66,7 @@ impl Config {
             reluctant: false,
             is_on_disk: false,
             has_lost_log: false,
+            joins_only: false,
             awaits_restore: false,
             timing: Timing::default(),
             bootstrap_delay: Duration::from_secs(1),

@@ -11,7 +11,10 @@ use super::{
     phase::Phase,
     status::FoundingQuorum,
 };
-use crate::groups::types::{config::MAX_MEMBERS, ids::IncarnationId};
+use crate::groups::types::{
+    config::MAX_MEMBERS,
+    ids::{IncarnationId, precedence},
+};
 
 /// The time for which a peer's lack of capacity counts. The dialer tries again sooner.
 pub(crate) const NO_CAPACITY: Duration = Duration::from_secs(10);
@@ -98,7 +101,9 @@ impl Formation {
         }
 
         let since = *self.unblocked_since.get_or_insert(self.now);
-        let rank = self.peers.founders_with(quorum).filter(|peer| **peer < self.peer).count();
+        let order = |peer| precedence(&self.config.group, peer);
+        let rank =
+            self.peers.founders_with(quorum).filter(|peer| order(peer) < order(&self.peer)).count();
         // A rival of a founder that is only busy would add to its load.
         let stagger = (self.config.stagger + self.spread) * u32::try_from(rank).unwrap_or(u32::MAX);
         Some(ready_since.max(idle_since).max(since) + stagger)
@@ -118,7 +123,7 @@ impl Formation {
 
     pub(crate) fn founding_quorum(&self) -> FoundingQuorum {
         match self.config.founders_needed() {
-            _ if self.config.has_lost_log => FoundingQuorum::Promised,
+            _ if self.config.has_lost_log || self.config.joins_only => FoundingQuorum::Promised,
             needed if needed == self.config.strict.unwrap_or(1) => FoundingQuorum::Voters,
             _ if self.was_removed => FoundingQuorum::Promised,
             needed => FoundingQuorum::Members(needed),

@@ -126,7 +126,7 @@ impl Peers {
 
     /// Returns all known peers that could take part in founding, excluding this node.
     pub(super) fn eligible<'a>(&'a self, me: &'a PeerId) -> impl Iterator<Item = &'a PeerId> {
-        let bonded = self.bonded.keys();
+        let bonded = self.bonded().filter(|(_, status)| status.is_founder()).map(|(peer, _)| peer);
         let others = self.candidates.difference(&self.non_founders);
         let others = others.filter(|peer| !self.bonded.contains_key(*peer));
         bonded.chain(others).filter(move |peer| *peer != me && !self.observers.contains(*peer))

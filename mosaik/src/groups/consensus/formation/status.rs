@@ -77,6 +77,9 @@ pub(crate) struct FormationStatus {
     /// The state began with a backup. The worker sends it, since its own fields follow this type's.
     #[serde(skip)]
     pub(crate) is_restored: bool,
+    /// The node never founds. The worker sends this too.
+    #[serde(skip)]
+    pub(crate) joins_only: bool,
 }
 
 /// The promises that a node requires of a founding that it takes part in.
@@ -119,8 +122,13 @@ impl FormationStatus {
         self.open || usize::from(self.voters) >= voters
     }
 
+    /// Returns true if the node counts among those that could found the group.
+    pub(crate) const fn is_founder(&self) -> bool {
+        !self.observer && !self.joins_only
+    }
+
     /// Returns true if the node can take part in a founding now.
     pub(super) fn may_found(&self) -> bool {
-        !self.observer && self.stage == Stage::Idle && self.quorum == QuorumStatus::Intact
+        self.is_founder() && self.stage == Stage::Idle && self.quorum == QuorumStatus::Intact
     }
 }

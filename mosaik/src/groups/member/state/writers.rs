@@ -55,7 +55,7 @@ impl MemberWriter {
             record_freshness(&self.0);
         }
         let before = self.0.condition();
-        self.0.condition.send_modify(|known| known.status = now);
+        self.0.replace_status(now);
         self.0.counts.record_status_change(&before, &now);
 
         if before.leader != now.leader || before.leader.is_some() && before.term != now.term {

@@ -7,7 +7,7 @@ mod loading;
 mod schedule;
 mod stop;
 
-use std::time::Duration;
+use std::{cmp::Reverse, time::Duration};
 
 use tokio::{
     sync::oneshot,
@@ -32,7 +32,7 @@ use crate::groups::{
     },
     replica::state::MAX_RESPONSES,
     storage::DiskStore,
-    types::ids::MemberId,
+    types::ids::{MemberId, precedence},
 };
 
 pub(super) use self::{
@@ -130,6 +130,11 @@ impl ResultsInputs<'_> {
                     || cx.config().preference != LeadershipPreference::Normal,
             });
         }
+
+        // Of equal voters, the last is chosen.
+        let order =
+            |member| cx.core.peer_of(&member).map(|peer| precedence(&cx.config().id, &peer));
+        others.sort_by_cached_key(|voter| Reverse(order(voter.member)));
 
         SuccessionView { own, votes: voters.contains(&node.me()), others, voters: voters.len() }
     }

@@ -114,7 +114,11 @@ macro_rules! version {
 
             pub(in super::super) fn open(node: &Network, is_reader: bool) -> Arc<dyn BankCopy> {
                 match is_reader {
-                    true => Arc::new(Bank::reader(node, key())),
+                    true => {
+                        let reader = Bank::reader(node, key());
+                        reader.set_max_staleness(Duration::from_secs(10));
+                        Arc::new(reader)
+                    }
                     false => Arc::new(Bank::join(node, key())),
                 }
             }

@@ -1,12 +1,12 @@
 //! The guide's procedures, as an operator performs them with the `mosaik` command.
 
-use std::{collections::BTreeSet, convert::identity};
+use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
 use mosaik::{
     GroupId, GroupKey, PeerId,
     groups::{Consistency, KeptResponses},
-    network::RotatedKeys,
+    network::{NetworkBuilder, RotatedKeys},
     testing::Faults,
 };
 use tokio::time::sleep;
@@ -64,7 +64,7 @@ impl DeploymentRun {
 
     async fn scale(&self) -> Result<()> {
         let place = Place::Member(3);
-        self.fleet.lock().await.add(place, identity).await;
+        self.fleet.lock().await.add(place, NetworkBuilder::join_only).await;
         self.until_ready(place).await?;
         sleep(secs(10)).await;
 
@@ -74,7 +74,7 @@ impl DeploymentRun {
 
     async fn replace(&self, place: Place) -> Result<()> {
         let dead = self.lose(place).await?;
-        self.fleet.lock().await.add(place, identity).await;
+        self.fleet.lock().await.add(place, NetworkBuilder::join_only).await;
         self.remove(dead).await?;
         self.until_ready(place).await
     }
@@ -132,7 +132,7 @@ impl DeploymentRun {
         .await?;
 
         for place in lost {
-            self.fleet.lock().await.add(place, identity).await;
+            self.fleet.lock().await.add(place, NetworkBuilder::join_only).await;
         }
         Ok(())
     }

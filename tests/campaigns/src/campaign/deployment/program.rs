@@ -321,7 +321,7 @@ impl ProgramTask {
         }
     }
 
-    /// As the guide says, a reader stays ready, and so does a member that is offline: its whole group may be.
+    /// As the guide says, a member that is offline stays ready: its whole group may be. The reader has a limit.
     async fn query(self, copy: Arc<dyn BankCopy>, readiness: Readiness) {
         let mut is_true_at = Instant::now();
         loop {
@@ -331,7 +331,7 @@ impl ProgramTask {
             }
 
             let is_offline = copy.when().online().now_or_never().is_none();
-            if serves || !readiness.is_ready() || is_offline || self.place == Place::Reader {
+            if serves || !readiness.is_ready() || is_offline && self.place != Place::Reader {
                 is_true_at = Instant::now();
             } else if is_true_at.elapsed() > READY_GRACE {
                 let violation = format!("{:?} is ready, and serves no query", self.place);

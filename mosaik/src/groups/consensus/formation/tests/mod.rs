@@ -18,16 +18,16 @@ use super::{
 use crate::{
     groups::{
         consensus::raft::Timing,
-        types::ids::{IncarnationId, MemberId},
+        types::ids::{IncarnationId, MemberId, precedence},
     },
     id::PeerId,
 };
 
-/// Nodes are named by their places in the order of their ids.
+/// Nodes are named by their places in the order of founding.
 fn peer(number: usize) -> PeerId {
-    let peers: BTreeSet<PeerId> =
-        (1..=8).map(|seed| SecretKey::from_bytes(&[seed; 32]).public()).collect();
-    *peers.iter().nth(number).unwrap()
+    let mut peers = Vec::from_iter((1..=8).map(|seed| SecretKey::from_bytes(&[seed; 32]).public()));
+    peers.sort_by_key(|peer| precedence(&elastic().group, peer));
+    peers[number]
 }
 
 fn member(number: usize) -> MemberId {
@@ -66,6 +66,7 @@ fn idle(number: usize) -> FormationStatus {
         lineage: Default::default(),
         founding_quorum: FoundingQuorum::Voters,
         is_restored: false,
+        joins_only: false,
     }
 }
 
