@@ -34,11 +34,9 @@ pub(crate) type DeadPeerStartTimes = BTreeMap<PeerId, u64>;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct StatusWithFormats {
     pub(crate) formation: FormationStatus,
-    #[serde(deserialize_with = "schema::or_default")]
+    /// A status without one of these three is malformed.
     pub(crate) formats: Option<FormatClaim>,
-    #[serde(deserialize_with = "schema::or_default")]
     pub(crate) results: Option<ResultsClaim>,
-    #[serde(deserialize_with = "schema::or_default")]
     pub(crate) quorum: Option<Quorum>,
     /// See [`FormationStatus::is_restored`]; false from an older release.
     #[serde(deserialize_with = "schema::or_default")]

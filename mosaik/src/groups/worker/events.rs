@@ -129,24 +129,23 @@ impl Worker {
         let StatusWithFormats { mut formation, formats, results, quorum, is_restored, joins_only } =
             decode(status)?;
         (formation.is_restored, formation.joins_only) = (is_restored, joins_only);
+        let (formats, results) = formats.zip(results)?;
 
-        let mut ids = formats.iter().flat_map(|claim| claim.ids());
-        if self.peers.claim(&peer) != formats
-            && ids.any(|id| self.cx.core.formats().get(id).is_none())
+        if self.peers.claim(&peer) != Some(formats)
+            && formats.ids().any(|id| self.cx.core.formats().get(id).is_none())
         {
             self.cx.bonds.get(&peer)?.close(CloseReason::Cancelled);
             return None;
         }
 
-        let has_other_quorum = quorum.is_some_and(|theirs| theirs != self.cx.config().quorum);
+        let has_other_quorum = quorum? != self.cx.config().quorum;
         if has_other_quorum {
             // Their promises bind them by other rules, so they found nothing together.
             formation.founding_quorum = FoundingQuorum::Promised;
         }
 
         self.peers.on_quorum(peer, has_other_quorum);
-        self.peers.on_claim(peer, formats);
-        self.peers.on_results(peer, results);
+        self.peers.on_claims(peer, formats, results);
         self.peers.on_status(peer, formation.clone());
         Some(formation)
     }

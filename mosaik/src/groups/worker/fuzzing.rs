@@ -81,16 +81,16 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         joins_only: false,
     };
     let statuses =
-        Decoder::new("groups/status", |bytes| decode::<StatusWithFormats>(bytes).is_some())
-            .sample(encode(&status))
-            .sample(encode(&StatusWithFormats {
+        Decoder::new("groups/status", |bytes| decode::<StatusWithFormats>(bytes).is_some()).sample(
+            encode(&StatusWithFormats {
                 quorum: Some(crate::groups::Quorum::Strict(5)),
                 formation: status,
                 formats: None,
                 is_restored: true,
                 joins_only: true,
                 results: Some(ResultsClaim::default()),
-            }));
+            }),
+        );
 
     let source = Some(StateSource { member, compares_with: None });
     let entries = Decoder::new("groups/results", |bytes| {

@@ -32,10 +32,8 @@ pub(super) struct KnownPeers {
     pub(super) tagged_observers: BTreeSet<PeerId>,
     /// The last status of each bonded peer.
     statuses: BTreeMap<PeerId, Box<FormationStatus>>,
-    /// The last claim of each bonded peer that makes one.
-    claims: BTreeMap<PeerId, FormatClaim>,
-    /// The same for its results.
-    results: BTreeMap<PeerId, ResultsClaim>,
+    /// The claims that came with it.
+    claims: BTreeMap<PeerId, (FormatClaim, ResultsClaim)>,
     /// The peers that had another quorum when they were last bonded.
     other_quorums: BTreeSet<PeerId>,
     other_keys: OtherKeys,
@@ -54,18 +52,21 @@ impl KnownPeers {
     }
 
     pub(super) fn claim(&self, peer: &PeerId) -> Option<FormatClaim> {
-        self.claims.get(peer).copied()
+        self.claims.get(peer).map(|(formats, _)| *formats)
     }
 
     pub(super) fn claims(&self) -> impl Iterator<Item = (&PeerId, FormatClaim)> {
-        self.claims.iter().map(|(peer, claim)| (peer, *claim))
+        self.claims.iter().map(|(peer, (formats, _))| (peer, *formats))
     }
 
-    pub(super) fn on_claim(&mut self, peer: PeerId, claim: Option<FormatClaim>) {
-        match claim {
-            Some(claim) => self.claims.insert(peer, claim),
-            None => self.claims.remove(&peer),
-        };
+    /// Returns the claims of the bonded peers that are not observers.
+    pub(super) fn claims_of_writers(&self) -> impl Iterator<Item = (PeerId, FormatClaim)> {
+        let writers = self.statuses.iter().filter(|(_, status)| !status.observer);
+        writers.filter_map(|(peer, _)| Some((*peer, self.claim(peer)?)))
+    }
+
+    pub(super) fn on_claims(&mut self, peer: PeerId, formats: FormatClaim, results: ResultsClaim) {
+        self.claims.insert(peer, (formats, results));
     }
 
     pub(super) fn on_quorum(&mut self, peer: PeerId, differs: bool) {
@@ -113,19 +114,12 @@ impl KnownPeers {
         self.other_keys.count_later_writers(|| count_writers(&self.statuses), lacks_rotation, now)
     }
 
-    pub(super) fn on_results(&mut self, peer: PeerId, claim: Option<ResultsClaim>) {
-        match claim {
-            Some(claim) => self.results.insert(peer, claim),
-            None => self.results.remove(&peer),
-        };
-    }
-
     /// Returns the claims of the bonded members that have started in an incarnation.
     pub(super) fn results(
         &self,
         incarnation: IncarnationId,
     ) -> impl Iterator<Item = (MemberId, ResultsClaim)> {
-        self.results.iter().filter_map(move |(peer, claim)| {
+        self.claims.iter().filter_map(move |(peer, (_, claim))| {
             let status = self.statuses.get(peer)?;
             (claim.has_started && status.incarnation == Some(incarnation))
                 .then_some((status.member, *claim))
@@ -134,7 +128,7 @@ impl KnownPeers {
 
     pub(super) fn results_of(&self, member: &MemberId) -> Option<ResultsClaim> {
         let (peer, _) = self.statuses.iter().find(|(_, status)| status.member == *member)?;
-        self.results.get(peer).copied().filter(|claim| claim.has_started)
+        self.claims.get(peer).map(|(_, claim)| *claim).filter(|claim| claim.has_started)
     }
 
     pub(super) fn refusals(&self) -> &PeerRefusals {
@@ -164,7 +158,6 @@ impl KnownPeers {
     pub(super) fn on_unbonded(&mut self, peer: &PeerId) {
         self.statuses.remove(peer);
         self.claims.remove(peer);
-        self.results.remove(peer);
     }
 
     /// Records a refusal, and returns true if it is new. `is_founder` is true if this member has

@@ -14,13 +14,13 @@ use super::{
 use crate::{
     groups::{
         GroupCaller, Storage,
-        consensus::{formation::FormationStatus, raft::RaftNode},
+        consensus::raft::RaftNode,
         replica::{
             format::{
                 Format, FormatBinding, FormatClaim, HoldReason, SwitchDecision, SwitchView,
                 UpgradeHold,
             },
-            state::{Control, LogPayload, RestoreError, retained::apply_log},
+            state::{LogPayload, RestoreError, retained::apply_log},
         },
         types::{error::Error, ids::IncarnationId, index::Term},
     },
@@ -163,7 +163,7 @@ impl Upgrades {
             return self.transfer_to(leaders, now);
         }
 
-        self.log_switch(cx, active, &view, flags.outdated, now).await;
+        self.log_switch(cx, active, flags.outdated, now).await;
         UpgradeStep::Wait(self.retry_at)
     }
 
@@ -172,7 +172,6 @@ impl Upgrades {
         &mut self,
         cx: &WorkerContext,
         active: &ActiveIncarnation,
-        view: &SwitchView,
         is_outdated: bool,
         now: Instant,
     ) {
@@ -188,11 +187,7 @@ impl Upgrades {
             return;
         }
 
-        if view.writers.iter().any(|(_, claim)| claim.is_none()) {
-            cx.propose(active.node(), &Control::Migrate { version: own.version() }).await;
-        } else {
-            drop(Box::pin(active.node().propose(LogPayload::switch(cx.core.now_us(), own))).await);
-        }
+        drop(Box::pin(active.node().propose(LogPayload::switch(cx.core.now_us(), own))).await);
     }
 
     /// Begins a transfer, unless the last one is still under way.
@@ -292,8 +287,7 @@ fn switch_view(
     }
 
     let voters = active.view().members.configs.iter().flatten().copied().collect::<Vec<_>>();
-    let others = peers.statuses().iter().filter(|(_, status)| !status.observer);
-    let own = (!cx.core.is_observer()).then_some((me, Some(claim)));
+    let own = (!cx.core.is_observer()).then_some((me, claim));
     let members = peers
         .statuses()
         .iter()
@@ -313,7 +307,7 @@ fn switch_view(
         me,
         agreed,
         voters: voters.iter().filter_map(|voter| cx.core.peer_of(voter)).collect(),
-        writers: others.map(|(peer, _)| (*peer, peers.claim(peer))).chain(own).collect(),
+        writers: peers.claims_of_writers().chain(own).collect(),
         is_requested: claims.any(|claim| claim.is_requested && claim.own != agreed),
     })
 }
@@ -357,10 +351,7 @@ pub(super) fn found_log(cx: &WorkerContext, peers: &KnownPeers) -> Result<bool, 
     let formats = cx.core.formats();
     let mut base = formats.declared.own.clone();
 
-    let writers = peers
-        .claims()
-        .filter(|(peer, _)| peers.statuses().get(*peer).is_some_and(|status| !status.observer));
-    for format in writers.filter_map(|(_, claim)| formats.get(claim.own)) {
+    for format in peers.claims_of_writers().filter_map(|(_, claim)| formats.get(claim.own)) {
         let is_older = format.version() < base.version() || formats.declared.holds(&base, &format);
         if is_older && formats.declared.bind(&format).is_ok() {
             base = format;
@@ -385,28 +376,18 @@ pub(super) fn join_log(
     let formats = cx.core.formats();
     let members =
         peers.statuses().iter().filter(|(_, status)| status.incarnation == Some(incarnation));
-    // Members without formats make no claim.
-    let rank = |(peer, status): &(&PeerId, &FormationStatus)| {
-        (peers.claim(peer).is_some_and(|claim| claim.log.is_some()), status.leading, status.open)
-    };
-    let Some((leader, _)) = members.map(|(peer, status)| (peer, &**status)).max_by_key(rank) else {
+    let logs = members.filter_map(|(peer, status)| {
+        let claim = peers.claim(peer)?;
+        Some((status, claim.log?, claim.awaited_voters))
+    });
+    let leader = logs.max_by_key(|(status, ..)| (status.leading, status.open));
+    let Some((_, log, awaited_voters)) = leader else { return Ok(false) };
+    let Some((base, agreed)) = formats.get(log.base).zip(formats.get(log.agreed)) else {
         return Ok(false);
     };
 
-    let (base, agreed, generation) = match peers.claim(leader) {
-        Some(claim) => {
-            let Some(log) = claim.log else { return Ok(false) };
-            let Some(base) = formats.get(log.base) else { return Ok(false) };
-            let Some(agreed) = formats.get(log.agreed) else { return Ok(false) };
-            (base, agreed, log.generation)
-        }
-        // A member without formats bonds only with those that have its commands and responses.
-        None => (formats.declared.own.clone(), formats.declared.own.clone(), 0),
-    };
-
-    formats.set_awaited_voters(peers.claim(leader).map_or(0, |claim| claim.awaited_voters));
-    let binding = bind(cx, &agreed)?;
-    formats.begin_log(base, binding, generation);
+    formats.set_awaited_voters(awaited_voters);
+    formats.begin_log(base, bind(cx, &agreed)?, log.generation);
     Ok(true)
 }
 

@@ -72,8 +72,8 @@ pub(crate) struct SwitchView {
     pub(crate) voters: BTreeSet<PeerId>,
     /// The voters whose nodes have restarted since, and so do not vote yet.
     pub(crate) restarted: BTreeSet<PeerId>,
-    /// This member and the bonded ones, observers aside. One without formats makes no claim.
-    pub(crate) writers: Vec<(PeerId, Option<FormatClaim>)>,
+    /// This member and the bonded ones, observers aside.
+    pub(crate) writers: Vec<(PeerId, FormatClaim)>,
     /// True if an operator has requested the switch at any member or observer.
     pub(crate) is_requested: bool,
 }
@@ -90,14 +90,12 @@ pub(crate) enum SwitchDecision {
 impl SwitchView {
     /// Returns the voters whose own format is the agreed one.
     pub(crate) fn unchanged_voters(&self) -> Vec<PeerId> {
-        let is_unchanged =
-            |claim: &Option<FormatClaim>| claim.is_some_and(|claim| claim.own == self.agreed);
-        let unchanged = self.writers.iter().filter(|(_, claim)| is_unchanged(claim));
+        let unchanged = self.writers.iter().filter(|(_, claim)| claim.own == self.agreed);
         unchanged.map(|(peer, _)| *peer).filter(|peer| self.voters.contains(peer)).collect()
     }
 
     pub(crate) fn decide(&self) -> SwitchDecision {
-        let claims = || self.writers.iter().filter_map(|(peer, claim)| Some((*peer, (*claim)?)));
+        let claims = || self.writers.iter().copied();
         // A member that has yet to learn of the last switch has older types.
         let is_behind = |claim: &FormatClaim| claim.log.is_some_and(|log| log.agreed == claim.own);
         let newer = || claims().filter(|(_, claim)| claim.own != self.agreed && !is_behind(claim));
@@ -105,14 +103,8 @@ impl SwitchView {
             return SwitchDecision::Stay;
         };
 
-        // A member without formats bonds only with those that have its types.
-        let own = claims().find(|(peer, _)| *peer == self.me).map(|(_, claim)| claim.own);
-        let has_target = |claim: Option<FormatClaim>| match claim {
-            Some(claim) => claim.own == target.own,
-            None => target.migrates && own == Some(target.own),
-        };
-        let ready = self.writers.iter().filter(|(_, claim)| has_target(*claim));
-        let ready: Vec<_> = ready.map(|(peer, _)| *peer).collect();
+        let ready = claims().filter(|(_, claim)| claim.own == target.own);
+        let ready: Vec<_> = ready.map(|(peer, _)| peer).collect();
 
         let mut holds = Vec::new();
         let writers: BTreeSet<_> = self.writers.iter().map(|(peer, _)| *peer).collect();
@@ -179,7 +171,7 @@ mod tests {
             agreed,
             voters: [me, late].into(),
             restarted: BTreeSet::new(),
-            writers: vec![(me, Some(claim(new, agreed))), (late, Some(claim(old, old)))],
+            writers: vec![(me, claim(new, agreed)), (late, claim(old, old))],
             is_requested: false,
         };
         let hold = UpgradeHold { peer: late, reason: HoldReason::OtherTypes };

@@ -29,8 +29,8 @@ pub(crate) enum Control {
     Resume,
     /// Another incarnation has won; no command is applied until a `Resume`.
     Yield { winner: IncarnationId },
-    /// Converts the state to this version of the machine, unless it has reached it. It is logged in
-    /// place of a switch while a member runs a release without formats.
+    /// Converts the state to this version of the machine, unless it has reached it. Only
+    /// earlier releases have logged it.
     Migrate { version: u32 },
     /// Like `Checkpoint`, for members with different types: they compare in the agreed format.
     MixedCheckpoint,
