@@ -204,7 +204,6 @@ impl<'a> CatalogSync<'a> {
         }
     }
 
-    /// `by_parts`: the peer can compare catalogs part by part.
     async fn initiate(&mut self) -> Result<(), SyncError> {
         // Refresh this node's heartbeat, which is part of the summary.
         self.shared.local();

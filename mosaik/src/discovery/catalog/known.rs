@@ -18,6 +18,8 @@ pub(super) struct CatalogPeer {
     beat: Option<Beat>,
     departed: Option<Departure>,
     gossiped: GossipedState,
+    /// The date at which [`Self::alive_at`] last rose, by this node's clock.
+    pub(super) heard_at: u64,
     /// The date until which the gossip rate limit for this peer is used up.
     spent_until: u64,
     /// The time of this peer's item in the queue of expiries.
@@ -251,7 +253,7 @@ impl CatalogPeer {
     pub(super) fn heartbeat_due_at(&self, rules: &Rules, size: usize) -> u64 {
         let own = u64::try_from(rules.interval(size).as_micros()).unwrap_or(u64::MAX);
         let interval = self.beat.as_ref().map_or(own, Beat::interval);
-        self.alive_at().saturating_add(interval).saturating_add(interval / 2)
+        self.heard_at.saturating_add(interval).saturating_add(interval / 2)
     }
 
     /// Returns the date of the next expiry.

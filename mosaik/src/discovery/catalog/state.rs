@@ -130,6 +130,7 @@ impl CatalogState {
     }
 
     /// Returns the date by which a running peer has sent its next heartbeat, with the default jitter.
+    /// The peer's clock has no part in it.
     pub(crate) fn heartbeat_due_at(&self, peer: &PeerId) -> Option<u64> {
         Some(self.known.get(peer)?.heartbeat_due_at(&self.rules, self.size()))
     }
@@ -185,6 +186,7 @@ impl CatalogState {
 
         let mut known = self.known.get(&peer).cloned().unwrap_or_default();
         known.is_met |= claim.is_met;
+        let alive_at = known.alive_at();
         let joined = match input {
             PeerUpdate::Entry(entry) => {
                 known.forget_after(self.rules.latest(now));
@@ -197,6 +199,9 @@ impl CatalogState {
             PeerUpdate::Departure(departure) => known.join_departure(departure),
         };
         let missing = known.is_missing();
+        if known.alive_at() != alive_at {
+            known.heard_at = now;
+        }
 
         self.evict_for(&peer, &known, claim.is_admitted, effects)?;
         self.known.insert(peer, known);

@@ -75,7 +75,7 @@ fn merge(state: &mut CatalogState, input: PeerUpdate) -> Result<CatalogMergeOutc
 fn content(state: &CatalogState) -> BTreeMap<PeerId, CatalogPeer> {
     let mut content: BTreeMap<_, _> =
         state.known().iter().map(|(peer, known)| (*peer, known.clone())).collect();
-    content.values_mut().for_each(|known| known.queued = None);
+    content.values_mut().for_each(|known| (known.queued, known.heard_at) = (None, 0));
     content
 }
 
@@ -307,6 +307,16 @@ fn a_silent_peer_is_purged_at_its_moment_and_can_come_back() {
     let back = PeerUpdate::Entry(signed.with_beat(Some(beat(1, version(1, 1), later))));
     assert_eq!(state.merge(back, later, &mut effects), Ok(CatalogMergeOutcome::New));
     assert!(matches!(effects.events.last(), Some(Event::PeerDiscovered(_))));
+}
+
+#[test]
+fn next_heartbeat_is_due_by_the_own_clock() {
+    let due_at = |sent_at| {
+        let beat = PeerUpdate::Beat(beat(1, version(1, 1), sent_at));
+        merged([entry(1, version(1, 1)), beat]).heartbeat_due_at(&id(1)).unwrap()
+    };
+    assert!(due_at(NOW) > NOW);
+    assert_eq!(due_at(NOW - 100 * SECOND), due_at(NOW));
 }
 
 #[test]
