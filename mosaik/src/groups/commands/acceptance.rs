@@ -49,7 +49,7 @@ pub(crate) struct LoggedRun {
     pub(crate) has_refusal: bool,
 }
 
-/// Logs a run with the verdicts on its commands. No caller's command enters the log in another way.
+/// Logs a run with the verdicts on its commands. Only a merge's replay has commands without them.
 pub(crate) async fn log_run(
     core: &MemberState,
     node: &RaftNode,

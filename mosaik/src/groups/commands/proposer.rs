@@ -15,7 +15,7 @@ use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{
-    acceptance::{LoggedRun, RunCaller, log_run},
+    acceptance::{LoggedRun, RunCaller, log_entry, log_run},
     request_error::GroupRequestError,
     requests::{AppendedResponse, MemberRequest, decode_response, encode, leader_response},
 };
@@ -161,7 +161,8 @@ impl Proposer {
             let is_accepted = match bond {
                 None => {
                     let open = Control::OpenSession { session, peer: self.core.local() };
-                    node.propose(LogPayload::control(self.core.now_us(), &open)).await.is_ok()
+                    let payload = LogPayload::control(self.core.now_us(), &open);
+                    log_entry(&self.core, node, Access::LogEntry, payload, ()).await.is_ok()
                 }
                 Some(bond) => {
                     let request =
@@ -293,7 +294,8 @@ pub(crate) async fn log_backup_part(
     let leader = node.current_view().leader.ok_or(GroupRequestError::NO_LEADER)?;
     if leader == node.me() {
         let payload = LogPayload::backup(&part).ok_or(RequestRefusal::Malformed)?;
-        return Ok(node.propose(payload).await?.committed().await?.index());
+        let proposal = log_entry(core, node, Access::LogEntry, payload, ()).await?;
+        return Ok(proposal.committed().await?.index());
     }
 
     let request = encode(&(node.incarnation(), MemberRequest::Restore(part)));

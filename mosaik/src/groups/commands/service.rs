@@ -289,7 +289,6 @@ impl MemberService {
     ) -> Result<bool, GroupRequestError> {
         let permit =
             self.replaying.clone().acquire_owned().await.or(Err(GroupRequestError::STOPPED))?;
-        self.core.condition().check(Access::LogEntry)?;
         if !self.is_admissible(from, &batch) {
             return Err(RequestRefusal::ForeignCaller.into());
         }
@@ -302,11 +301,12 @@ impl MemberService {
         let is_included = |batch: ReplayBatch| {
             node.inspect(move |applier: &ReplicaApplier| applier.replica().includes(&batch))
         };
+        self.core.condition().check(Access::LogEntry)?;
         if is_included(batch.clone()).await.ok_or(GroupRequestError::STOPPED)? {
             return Ok(false);
         }
 
-        node.propose_holding(payload, permit).await?.committed().await?;
+        log_entry(&self.core, node, Access::LogEntry, payload, permit).await?.committed().await?;
         // The incarnation may have yielded first.
         match is_included(batch).await {
             Some(true) => Ok(true),
