@@ -4,6 +4,7 @@ use futures::{FutureExt, future::select_all};
 use mosaik::{
     Network,
     groups::{Configure, Connect, GroupKey, Observe},
+    network::RotatedKeys,
     testing::reconfigure,
 };
 use mosaik_tests::{secs, within};
@@ -111,4 +112,20 @@ async fn unreachable_nodes_count_as_founders_while_their_heartbeats_arrive(nodes
 
     let founded = select_all(second.iter().map(|member| member.when().online().boxed()));
     assert!(timeout(secs(200), founded).await.is_err());
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn client_and_reader_take_the_rotated_key_of_their_instance(mut nodes: [Network; 5]) {
+    for node in 0..5 {
+        let keys = RotatedKeys::new("rotated");
+        reconfigure(&mut nodes, node, |node| node.with_rotated_keys("purse-7", keys)).await;
+    }
+
+    let join = |node| Purse::join_as(node, key(), |builder| builder.with_name("purse-7"));
+    let _members = Vec::from_iter(nodes[..3].iter().map(join));
+    let client = Purse::client_as(&nodes[3], key(), |builder| builder.with_name("purse-7"));
+    let reader = Purse::reader_as(&nodes[4], key(), |builder| builder.with_name("purse-7"));
+    within(secs(30), "the client", client.online()).await;
+    assert_eq!(client.pay(1).await.unwrap(), 1);
+    within(secs(30), "the reader", reader.when().online()).await;
 }

@@ -1,5 +1,5 @@
-//! Encodes a refusal as the message of a panic. 0.1.2 shows such a message to its caller, and 0.1.3
-//! compares it, so the texts must never change.
+//! Encodes a refusal as the message of a panic. Stored responses hold such messages, and
+//! readers compare them, so the texts must never change.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 

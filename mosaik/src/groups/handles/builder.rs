@@ -334,7 +334,7 @@ impl<'g> GroupBuilder<'g> {
 
 impl<M> GroupBuilder<'_, M> {
     /// Names this group among several of its type. Logs, metrics, the `mosaik` command and flags such as
-    /// `--rotated-keys` then use that name, so give all members the same. The id does not depend on it.
+    /// `--rotated-keys` then use that name, so give all nodes the same. The id does not depend on it.
     pub fn with_name(mut self, name: impl Into<Arc<str>>) -> Self {
         self.options.name = Some(name.into());
         self

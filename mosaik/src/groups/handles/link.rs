@@ -128,8 +128,7 @@ pub trait Connect: GroupStateStruct + GroupStateImplBlock {
     /// Returns a client that proves the group's key, and shows the tickets that members need.
     #[must_use]
     fn client(network: &Network, key: impl Into<GroupKey>) -> ClientOf<Self> {
-        let builder = Self::__declare(network.groups().with_key(key));
-        Self::__over(builder.connect(Self::ID, Self::VERSION, None, None))
+        <Self as Configure>::client_as(network, key, |builder| builder)
     }
 
     /// Returns a client without the key, for a group that declares `clients = validator`. Members have
@@ -172,7 +171,7 @@ pub trait Observe: GroupStateStruct + GroupStateImplBlock {
 
 impl<M: GroupStateStruct + GroupStateImplBlock> Observe for M {}
 
-/// Joins a `#[group_state]` with further options. It is a trait so that a type's own `join_as` wins.
+/// Opens a `#[group_state]` with further options. It is a trait so that a type's own functions win.
 pub trait Configure: GroupStateStruct + GroupStateImplBlock {
     /// Like the generated `join`. `configure` gets a builder with the attribute's options.
     #[must_use = "the group is left when its last handle is dropped"]
@@ -186,6 +185,31 @@ pub trait Configure: GroupStateStruct + GroupStateImplBlock {
     {
         let builder = configure(Self::__declare(network.groups().with_key(key)));
         Self::open(builder.with_state_machine(Self::default()).join())
+    }
+
+    /// The same for [`Connect::client`].
+    #[must_use]
+    fn client_as(
+        network: &Network,
+        key: impl Into<GroupKey>,
+        configure: impl FnOnce(GroupBuilder<'_>) -> GroupBuilder<'_>,
+    ) -> ClientOf<Self> {
+        let builder = configure(Self::__declare(network.groups().with_key(key)));
+        Self::__over(builder.connect(Self::ID, Self::VERSION, None, None))
+    }
+
+    /// The same for [`Observe::reader`].
+    #[must_use = "the group is left when its last handle is dropped"]
+    fn reader_as(
+        network: &Network,
+        key: impl Into<GroupKey>,
+        configure: impl FnOnce(GroupBuilder<'_>) -> GroupBuilder<'_>,
+    ) -> GroupReaderOf<Self>
+    where
+        Self: Default,
+    {
+        let builder = configure(Self::__declare(network.groups().with_key(key)));
+        Self::__over(builder.with_state_machine(Self::default()).reader())
     }
 }
 

@@ -80,8 +80,8 @@ impl When {
         self.0.offline()
     }
 
-    /// Returns the reason why a command of this node would not take effect now, in the words of the node's
-    /// readiness and of `mosaik status`. Call it after an error `Offline`, which holds none.
+    /// Returns the reason why a command of this node would not take effect now, in the words of
+    /// `mosaik status`. Call it after an error `Offline`, which holds none.
     #[must_use]
     pub fn refusal(&self) -> Option<String> {
         self.0.refusal(Access::Write)

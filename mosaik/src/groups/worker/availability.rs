@@ -273,7 +273,7 @@ impl Availability<'_> {
         let view = OutsiderView {
             awaits_leader: self.active.is_some_and(|active| active.view().term.is_zero()),
             is_observer: self.cx.core.is_observer(),
-            joins_only: spec::joins_only(&self.cx.core),
+            joins_only: self.cx.config().joins_only,
             strict: spec::strict(self.cx.config()),
             founding_quorum: formation.founding_quorum(),
         };

@@ -45,7 +45,7 @@ pub(super) fn formation(core: &MemberState, clock: &Clock) -> formation::Config 
     formation.observer = core.is_observer();
     formation.reluctant = is_reluctant(config);
     formation.awaits_restore = core.awaits_restore();
-    formation.joins_only = joins_only(core);
+    formation.joins_only = config.joins_only;
     formation.group = config.id;
     formation.is_on_disk = is_on_disk(config);
     formation.replays = config.replays();
@@ -62,11 +62,6 @@ pub(super) fn formation(core: &MemberState, clock: &Clock) -> formation::Config 
     formation.abandon_after = formation.abandon_after.max(lease * 4);
     formation.dissolve_after = formation.dissolve_after.max(lease * 8);
     formation
-}
-
-/// A restore needs a new group.
-pub(super) fn joins_only(core: &MemberState) -> bool {
-    core.config().joins_only && !core.awaits_restore()
 }
 
 pub(super) fn is_reluctant(config: &GroupConfig) -> bool {

@@ -7,7 +7,7 @@
 //!
 //! If their claims name more than one format, they exchange those before step 4, and then their verdicts
 //! on them. If that does not explain why their schemas differ, they exchange their types to name the
-//! difference. The accepter sends first; a release that sends no types ends the stream.
+//! difference. The accepter sends first.
 //!
 //! A peer that has not proved the key learns nothing but the group's id. A proof is bound to the
 //! connection, so it cannot be replayed on another.

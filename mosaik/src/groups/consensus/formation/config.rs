@@ -26,7 +26,7 @@ pub(crate) struct Config {
     /// True from the loss of this node's stored log until it is a member again. It founds nothing
     /// meanwhile: that log may have been the last copy.
     pub(crate) has_lost_log: bool,
-    /// True if this node never founds.
+    /// See [`Self::never_founds`].
     pub(crate) joins_only: bool,
     /// True if this node was started for a restore, and has seen no state yet.
     pub(crate) awaits_restore: bool,
@@ -90,6 +90,11 @@ impl Config {
     /// Returns [`wanted_voters`] for the configured `max_voters`.
     pub(crate) fn voters_of(&self, members: usize) -> usize {
         wanted_voters(members, self.max_voters)
+    }
+
+    /// A restore needs a new group, also on a node that otherwise only joins.
+    pub(super) const fn never_founds(&self) -> bool {
+        self.joins_only && !self.awaits_restore
     }
 }
 

@@ -242,7 +242,7 @@ impl Formation {
             lineage: view.lineage,
             founding_quorum: self.founding_quorum(),
             is_restored: view.is_restored,
-            joins_only: self.config.joins_only,
+            joins_only: self.config.never_founds(),
         }
     }
 

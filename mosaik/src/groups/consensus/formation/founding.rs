@@ -123,7 +123,7 @@ impl Formation {
 
     pub(crate) fn founding_quorum(&self) -> FoundingQuorum {
         match self.config.founders_needed() {
-            _ if self.config.has_lost_log || self.config.joins_only => FoundingQuorum::Promised,
+            _ if self.config.has_lost_log || self.config.never_founds() => FoundingQuorum::Promised,
             needed if needed == self.config.strict.unwrap_or(1) => FoundingQuorum::Voters,
             _ if self.was_removed => FoundingQuorum::Promised,
             needed => FoundingQuorum::Members(needed),
@@ -152,7 +152,7 @@ impl Formation {
     /// Returns the number of voters that a founding reaches if all bonded candidates take part.
     pub(super) fn expected_voters(&self, incarnation: IncarnationId) -> usize {
         let candidates = self.peers.bonded().filter(|(_, status)| {
-            !status.observer && (!status.open || status.incarnation == Some(incarnation))
+            status.is_founder() && (!status.open || status.incarnation == Some(incarnation))
         });
         self.config.voters_of(1 + candidates.count()).max(self.config.strict.unwrap_or(1))
     }

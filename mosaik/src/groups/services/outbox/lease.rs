@@ -34,7 +34,7 @@ pub(super) fn function_name(outbox: &str) -> String {
     format!("subscriber lease {outbox}")
 }
 
-/// Names the function that takes an [`EndedClaim`]. Members below level 4 lack it.
+/// Names the function that takes an [`EndedClaim`].
 pub(super) fn release_function_name(outbox: &str) -> String {
     format!("subscriber release {outbox}")
 }
@@ -200,7 +200,7 @@ impl SubscriberLease {
         self.send(action()).await
     }
 
-    /// Members below level 3 keep no leases, and so refuse none.
+    /// Members whose program lacks the outbox keep no leases, and so refuse none.
     async fn send(&self, action: LeaseAction) -> bool {
         let sent_at = Instant::now();
         let response = self.requests.poll(LeaseRequest { action, ..self.request.clone() }).await;
