@@ -189,15 +189,30 @@ async fn lock_stays_with_its_holder_under_leaders_whose_clocks_differ(nodes: [Ne
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn member_that_goes_on_alone_ignores_its_wrong_clock(nodes: [Network; 3]) {
-    let maps = open(&nodes, |node| Map::<u8, u8>::new(node, "clocks"), Map::when).await;
+async fn follower_that_goes_on_alone_ignores_its_wrong_clock(nodes: [Network; 3]) {
+    go_on_alone(&nodes, 1).await;
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn leader_that_goes_on_alone_ignores_its_wrong_clock(nodes: [Network; 3]) {
+    go_on_alone(&nodes, 0).await;
+}
+
+/// Only the node that comes so many places after the leader survives.
+async fn go_on_alone(nodes: &[Network], after_leader: usize) {
+    let maps = open(nodes, |node| Map::<u8, u8>::new(node, "clocks"), Map::when).await;
     pass(10).await;
-    maps[0].insert_for(1, 1, secs(3600)).await.unwrap();
-    set_clock(&nodes, 0, YEAR);
-    (1..3).for_each(|node| nodes.crash(node));
+    let mut survey = mosaik::inspect::Survey::default();
+    survey.refresh_all(nodes[0].inspector(), secs(5)).await;
+    let leader = position(nodes, nodes[0].inspector().overview(&survey).groups[0].leader);
+    let alone = (leader + after_leader) % 3;
+
+    maps[alone].insert_for(1, 1, secs(3600)).await.unwrap();
+    set_clock(nodes, alone, YEAR);
+    (1..3).for_each(|other| nodes.crash((alone + other) % 3));
     pass(60).await;
-    maps[0].insert(2, 2).await.unwrap();
-    assert_eq!(maps[0].len(), 2);
+    maps[alone].insert(2, 2).await.unwrap();
+    assert_eq!(maps[alone].len(), 2);
 }
 
 /// Moves the time of all groups a year ahead, and corrects the clocks.

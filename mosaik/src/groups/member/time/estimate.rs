@@ -71,6 +71,12 @@ impl TimeEstimate {
         }
     }
 
+    /// The reformed state includes entries that were never applied. [`Self::follow`] would take them for
+    /// those of a leader with an earlier time, and leave the time to this member's clock alone.
+    pub(super) fn on_reformed(&mut self, now: Instant) {
+        self.logged = self.logged.max(self.running(now).unwrap_or_default());
+    }
+
     /// Follows the leader's time. An entry that is not `is_recent` may be of any age.
     pub(super) fn on_applied(&mut self, time: Duration, is_recent: bool, now: Instant) {
         if std::mem::replace(&mut self.logged, time) >= time {

@@ -92,7 +92,9 @@ impl GroupClock {
     /// Begins a new replica. Only that of a reformed group continues the previous one's time.
     pub(crate) fn begin(&self, is_reformed: bool) {
         self.is_reformed.store(is_reformed, Relaxed);
-        if !is_reformed {
+        if is_reformed {
+            self.estimate.lock().on_reformed(Instant::now());
+        } else {
             *self.estimate.lock() = TimeEstimate::default();
             self.ahead_us.store(0, Relaxed);
         }
