@@ -261,7 +261,7 @@ impl<'g> GroupBuilder<'g> {
         {
             let declared = declare(Self::new(groups, key)).options;
             if options.storage.is_none()
-                && declared.storage.is_some_and(|storage| storage != groups.0.storage)
+                && declared.storage.is_some_and(|storage| storage != groups.0.node.storage)
             {
                 tracing::warn!(
                     "group {name} has the node's storage, not the declared one, since it is joined through the builder; choose one with `with_storage`"
@@ -481,12 +481,11 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
 
     fn join_as(self, preference: LeadershipPreference) -> Group<M> {
         let (groups, config, machine) = self.into_parts(preference);
-        let checked = check(&config).and_then(|()| check_types(&config));
-        match checked.and_then(|()| groups.join(config.clone(), machine.clone())) {
+        match groups.join(config.clone(), machine.clone()) {
             Ok(group) => group,
             Err(error) => {
                 log_failed_join(&config, &error);
-                groups.ended(config, error.into(), machine)
+                groups.0.ended(config, error.into(), machine)
             }
         }
     }
@@ -498,8 +497,6 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     pub fn try_join(self) -> Result<Group<M>, JoinError> {
         let preference = self.machine.leadership_preference();
         let (groups, config, machine) = self.into_parts(preference);
-        check(&config)?;
-        check_types(&config)?;
         groups.join(config, machine)
     }
 
@@ -599,7 +596,7 @@ fn check_expected_founders(config: &GroupConfig, expected: usize) -> Result<(), 
 
 /// Checks that the command, response and state types decode to the values that were encoded, and that
 /// the quorum suits the machine.
-fn check_types(config: &GroupConfig) -> Result<(), JoinError> {
+pub(super) fn check_types(config: &GroupConfig) -> Result<(), JoinError> {
     if config.quorum == Quorum::Elastic && config.has_outbox {
         return Err(JoinError::ElasticOutbox);
     }

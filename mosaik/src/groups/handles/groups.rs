@@ -53,23 +53,23 @@ impl Groups {
     /// Returns the settings shared by all groups of this node.
     #[must_use]
     pub fn config(&self) -> &Config {
-        self.0.config()
+        &self.0.node.config
     }
 
     /// Returns the storage that a group names, or else that of the node.
     pub(crate) fn storage_of(&self, named: Option<Storage>, is_in_zone: bool) -> Storage {
-        if named.is_none() && is_in_zone && self.0.storage == Storage::Disk {
+        if named.is_none() && is_in_zone && self.0.node.storage == Storage::Disk {
             tracing::warn!(
                 "a group in a trust zone stays in memory, although the node's storage is the disk"
             );
             return Storage::Memory;
         }
-        named.unwrap_or(self.0.storage)
+        named.unwrap_or(self.0.node.storage)
     }
 
     /// The zones that groups can be in.
     pub(crate) fn zones(&self) -> &Zones {
-        self.0.zones()
+        &self.0.node.zones
     }
 
     /// Makes all state machines record their calls. Returns false if one runs already, or a recorder
@@ -84,22 +84,22 @@ impl Groups {
     }
 
     pub(crate) fn named(&self) -> &NamedSettings {
-        &self.0.named
+        &self.0.node.named
     }
 
     pub(crate) fn readiness(&self) -> &Readiness {
-        &self.0.readiness
+        &self.0.node.readiness
     }
 
     pub(crate) fn roles(&self) -> &Roles {
-        &self.0.roles
+        &self.0.node.roles
     }
 
     /// Runs the node's start-up to its end. `may_find_peers_late` is true if a node without peers after
     /// its first second need not be alone.
     pub(crate) async fn run_startup(&self, may_find_peers_late: bool) {
         let expected = |has_opened_all| self.0.expected(has_opened_all, may_find_peers_late);
-        self.0.readiness.run_startup(expected).await;
+        self.0.node.readiness.run_startup(expected).await;
     }
 
     /// Returns the known leader of each group that this node is in.
@@ -118,6 +118,8 @@ impl Groups {
         config: GroupConfig,
         machine: M,
     ) -> Result<Group<M>, JoinError> {
+        builder::check(&config)?;
+        builder::check_types(&config)?;
         self.0.join(config, machine)
     }
 
@@ -147,16 +149,7 @@ impl Groups {
         cause: FailureCause,
         begin: impl FnOnce(NewMemberParts) -> H,
     ) -> Arc<H> {
-        Arc::new(self.0.ended_with(config, cause, begin))
-    }
-
-    pub(crate) fn ended<M: StateMachine>(
-        &self,
-        config: GroupConfig,
-        cause: FailureCause,
-        machine: M,
-    ) -> Group<M> {
-        self.0.ended(config, cause, machine)
+        Arc::new(begin(self.0.ended_member(config, cause)))
     }
 
     pub(crate) fn member_reports(&self, declarations: &mut Declarations) -> Vec<MemberReport> {

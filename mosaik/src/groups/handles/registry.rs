@@ -132,31 +132,14 @@ pub(crate) struct Registry {
     groups: Mutex<HashMap<GroupId, JoinedGroup>>,
     /// By a digest of the settings in which clients must be equal to share a session.
     clients: Mutex<HashMap<UniqueId, Weak<ClientHandle>>>,
-    functions: Functions,
+    pub(super) node: GroupsParts,
     bonds: BondRegistry,
-    discovery: Discovery,
-    tasks: Tasks,
-    clock: Clock,
     grid: TickGrid,
-    random: Random,
-    config: Config,
-    pub(super) named: NamedSettings,
-    build: Arc<str>,
-    pub(super) roles: Roles,
     /// Set if a test compares each command.
     pub(crate) recorder: OnceLock<CallRecorder>,
     /// The state machines that have been warned of the default quorum.
     pub(super) default_quorums: Mutex<BTreeSet<TypeId>>,
-    pub(crate) storage: Storage,
-    joins_only: bool,
     leaders: Arc<LeaderCounts>,
-    store: Option<DiskStore>,
-    local: PeerId,
-    network_id: NetworkId,
-    telemetry: Meters,
-    zones: Zones,
-    pub(crate) readiness: Readiness,
-    shutdown: Shutdown,
     /// Cancelled when the node leaves all groups.
     leaving: CancellationToken,
     /// Counts the members and clients that have not left yet.
@@ -164,52 +147,27 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    pub(crate) fn start(parts: GroupsParts) -> Self {
+    pub(crate) fn start(node: GroupsParts) -> Self {
         let bonds = BondRegistry::start(BondRegistryParts {
-            transport: parts.transport,
-            tasks: parts.tasks.clone(),
-            random: parts.random.clone(),
-            clock: parts.clock.clone(),
-            handshake_timeout: parts.config.handshake_timeout,
+            transport: node.transport.clone(),
+            tasks: node.tasks.clone(),
+            random: node.random.clone(),
+            clock: node.clock.clone(),
+            handshake_timeout: node.config.handshake_timeout,
         });
 
         Self {
             groups: Mutex::default(),
             clients: Mutex::default(),
-            functions: parts.functions,
+            node,
             bonds,
-            discovery: parts.discovery,
-            tasks: parts.tasks,
-            clock: parts.clock,
             grid: TickGrid::new(),
-            random: parts.random,
-            config: parts.config,
-            build: parts.build,
-            roles: parts.roles,
-            named: parts.named,
             recorder: OnceLock::new(),
             default_quorums: Mutex::default(),
-            storage: parts.storage,
-            joins_only: parts.joins_only,
             leaders: Arc::default(),
-            store: parts.store,
-            local: parts.local,
-            network_id: parts.network_id,
-            telemetry: parts.telemetry,
-            zones: parts.zones,
-            readiness: parts.readiness,
-            shutdown: parts.shutdown,
             leaving: CancellationToken::new(),
             members: tokio_util::task::TaskTracker::new(),
         }
-    }
-
-    pub(crate) fn config(&self) -> &Config {
-        &self.config
-    }
-
-    pub(super) fn zones(&self) -> &Zones {
-        &self.zones
     }
 
     /// Returns the known leader of each group that this node is in.
@@ -241,8 +199,8 @@ impl Registry {
         may_find_peers_late: bool,
     ) -> Option<&'static str> {
         let opened: BTreeSet<GroupId> = self.groups.lock().keys().copied().collect();
-        let catalog = self.discovery.catalog();
-        let peers = || catalog.peers().filter(|peer| *peer.id() != self.local);
+        let catalog = self.node.discovery.catalog();
+        let peers = || catalog.peers().filter(|peer| *peer.id() != self.node.local);
 
         if may_find_peers_late && peers().next().is_none() {
             return Some("it has found no peer yet");
@@ -250,16 +208,17 @@ impl Registry {
         if has_opened_all {
             return None;
         }
-        if self.store.iter().flat_map(DiskStore::groups).any(|group| !opened.contains(&group)) {
+        if self.node.store.iter().flat_map(DiskStore::groups).any(|group| !opened.contains(&group))
+        {
             return Some("its disk holds groups that the program has not opened yet");
         }
 
         let has_opened_nothing = opened.is_empty() && self.clients.lock().is_empty();
         // A peer with a group in common probably runs the same program.
         let is_alike = |groups: &&BTreeSet<_>| has_opened_nothing || !groups.is_disjoint(&opened);
-        let own = self.discovery.me();
+        let own = self.node.discovery.me();
         peers()
-            .filter(|peer| self.roles.are_equal(peer.tags(), own.tags()))
+            .filter(|peer| self.node.roles.are_equal(peer.tags(), own.tags()))
             .map(PeerEntry::groups)
             .filter(is_alike)
             .any(|groups| !groups.is_subset(&opened))
@@ -310,10 +269,9 @@ impl Registry {
 
         let state = published.clone();
         let zone = core.config().zone;
-        let recorder = self
-            .recorder
-            .get()
-            .map(|recorder| recorder.add_member(core.config().clone(), self.local, &self.build));
+        let recorder = self.recorder.get().map(|recorder| {
+            recorder.add_member(core.config().clone(), self.node.local, &self.node.build)
+        });
         let factory: MachineFactory = Box::new(move || {
             let host = MachineHost::again(start.clone(), state.clone());
             Box::new(host.in_zone(zone).with_recorder(recorder.clone()))
@@ -349,7 +307,7 @@ impl Registry {
         handle_type: TypeId,
         begin: BeginMember<'_>,
     ) -> Result<Arc<AnyHandle>, JoinError> {
-        if self.leaving.is_cancelled() || self.tasks.token().is_cancelled() {
+        if self.leaving.is_cancelled() || self.node.tasks.token().is_cancelled() {
             return Err(JoinError::NetworkGone);
         }
         self.check_storage(&config)?;
@@ -373,7 +331,7 @@ impl Registry {
         let is_member = self.begins_as_member(&config);
         if is_member {
             let is_observer = config.preference == LeadershipPreference::Observer;
-            let announced = worker::add_to_record(&self.discovery, &config, is_observer);
+            let announced = worker::add_to_record(&self.node.discovery, &config, is_observer);
             announced.map_err(|error| JoinError::NotAnnounced(error.to_string()))?;
         }
 
@@ -389,12 +347,12 @@ impl Registry {
     fn begins_as_member(&self, config: &GroupConfig) -> bool {
         !config.is_reader()
             || config.storage == Storage::Disk && self.store_with_log(&config.id).is_some()
-            || !readers::has_enough_members(&self.discovery, &config.id)
+            || !readers::has_enough_members(&self.node.discovery, &config.id)
     }
 
     fn store_with_log(&self, group: &GroupId) -> Option<&DiskStore> {
         let last = |store: &DiskStore| store.read(group, StoredMember::last_index).flatten();
-        self.store.as_ref().filter(|store| last(store).is_some())
+        self.node.store.as_ref().filter(|store| last(store).is_some())
     }
 
     fn check_storage(&self, config: &GroupConfig) -> Result<(), StorageError> {
@@ -403,7 +361,7 @@ impl Registry {
         let needs_store = config.preference != LeadershipPreference::Observer;
         match (config.storage, stored) {
             (Storage::Disk, _) if config.zone.is_some() => Err(StorageError::InTrustZone),
-            (Storage::Disk, _) if needs_store && self.store.is_none() => {
+            (Storage::Disk, _) if needs_store && self.node.store.is_none() => {
                 Err(StorageError::NoDataDir)
             }
             (Storage::Disk, Some(store)) => worker::stored_format(config, store).map(drop),
@@ -424,20 +382,21 @@ impl Registry {
         config: GroupConfig,
         tasks: Tasks,
     ) -> (MemberWriter, mpsc::Receiver<OperationRequest>) {
-        let health = MemberHealth::new(&config, &self.readiness, self.telemetry.clone());
+        let health = MemberHealth::new(&config, &self.node.readiness, self.node.telemetry.clone());
         let caller = self.new_caller(config, tasks);
-        let results = MemberResults::new(self.build.clone(), &caller, self.functions.clone());
+        let results =
+            MemberResults::new(self.node.build.clone(), &caller, self.node.functions.clone());
         MemberState::create(caller, health, results)
     }
 
     fn new_caller(&self, config: GroupConfig, tasks: Tasks) -> Arc<GroupCaller> {
         GroupCaller::new(GroupCallerParts {
-            config: GroupConfig { joins_only: config.joins_only || self.joins_only, ..config },
+            config: GroupConfig { joins_only: config.joins_only || self.node.joins_only, ..config },
             leaders: self.leaders.clone(),
-            local: self.local,
-            discovery: self.discovery.clone(),
-            shutdown: self.shutdown.clone(),
-            random: self.random.clone(),
+            local: self.node.local,
+            discovery: self.node.discovery.clone(),
+            shutdown: self.node.shutdown.clone(),
+            random: self.node.random.clone(),
             tasks,
         })
     }
@@ -451,7 +410,7 @@ impl Registry {
         is_member: bool,
     ) -> (Arc<AnyHandle>, Weak<MemberState>) {
         let leave = self.leaving.child_token();
-        let tasks = self.tasks.for_group(&config.id);
+        let tasks = self.node.tasks.for_group(&config.id);
         let (writer, operations) = self.new_member(config, tasks.child());
         let core = writer.member().clone();
 
@@ -468,15 +427,15 @@ impl Registry {
             core: core.clone(),
             writer,
             replica_factory: core.replica_factory.get_or_init(|| replica_factory).clone(),
-            store: if is_on_disk { self.store.clone() } else { None },
-            node_store: self.store.clone(),
+            store: if is_on_disk { self.node.store.clone() } else { None },
+            node_store: self.node.store.clone(),
             operations,
             bonds: self.bonds.clone(),
-            discovery: self.discovery.clone(),
-            clock: self.clock.clone(),
+            discovery: self.node.discovery.clone(),
+            clock: self.node.clock.clone(),
             grid: self.grid,
-            random: self.random.clone(),
-            telemetry: self.telemetry.clone(),
+            random: self.node.random.clone(),
+            telemetry: self.node.telemetry.clone(),
             leave,
             succession,
         };
@@ -487,13 +446,13 @@ impl Registry {
 
     /// Starts the services that do not depend on the type of a member's state machine.
     fn start_member_services(&self, core: &Arc<MemberState>) -> Arc<ClientAccess> {
-        if let Some(store) = &self.store {
+        if let Some(store) = &self.node.store {
             core.tasks().spawn("groups.namesakes", namesakes::watch(core.clone(), store.clone()));
             core.tasks().spawn("groups.scrub", scrub::follow(core.clone(), store.clone()));
         }
-        self.named.await_restore(core, &self.readiness);
+        self.node.named.await_restore(core, &self.node.readiness);
 
-        let access = clients::serve(core, &self.functions);
+        let access = clients::serve(core, &self.node.functions);
         if core.config().is_collection() {
             readers::serve_log(core, &access);
         }
@@ -507,7 +466,7 @@ impl Registry {
     ) -> ReplicaFactory {
         let GroupConfig { id, zone, .. } = *config;
         let formats = config.formats.clone();
-        let network_id = self.network_id;
+        let network_id = self.node.network_id;
         let replay_limit = if config.replays() { config.consensus.replay_limit.max(1) } else { 0 };
 
         Arc::new(move || {
@@ -521,7 +480,7 @@ impl Registry {
     fn spawn_worker(&self, tasks: &Tasks, parts: WorkerParts, is_member: bool) {
         let core = parts.core.clone();
         let is_reader = core.config().is_reader();
-        let functions = self.functions.clone();
+        let functions = self.node.functions.clone();
         let serve = move |mut parts: WorkerParts| match is_reader {
             true => readers::serve(parts, functions, is_member).boxed(),
             false => async move { worker::serve(&mut parts).await }.boxed(),
@@ -550,18 +509,8 @@ impl Registry {
         Group::new(Arc::new(MemberHandle { shared, reader_start: None, _leave: leave }))
     }
 
-    /// Like `ended`, for any type of handle.
-    pub(super) fn ended_with<H>(
-        &self,
-        config: GroupConfig,
-        cause: FailureCause,
-        begin: impl FnOnce(NewMemberParts) -> H,
-    ) -> H {
-        begin(self.ended_member(config, cause))
-    }
-
-    fn ended_member(&self, config: GroupConfig, cause: FailureCause) -> NewMemberParts {
-        let core = self.new_member(config, self.tasks.child()).0.member().clone();
+    pub(super) fn ended_member(&self, config: GroupConfig, cause: FailureCause) -> NewMemberParts {
+        let core = self.new_member(config, self.node.tasks.child()).0.member().clone();
         core.end(cause);
 
         let gone = core.tasks().token().clone();
@@ -591,14 +540,14 @@ impl Registry {
     }
 
     fn start_client(&self, config: GroupConfig, key: Option<GroupKey>) -> ClientHandle {
-        let tasks = self.tasks.for_group(&config.id).child();
-        let readiness = config.holds_readiness.then(|| self.readiness.guard());
+        let tasks = self.node.tasks.for_group(&config.id).child();
+        let readiness = config.holds_readiness.then(|| self.node.readiness.guard());
         report_unreadable(&config);
-        self.named.on_client(&config);
+        self.node.named.on_client(&config);
 
         let core = self.new_caller(config, tasks);
         let health = ClientHealth::new(core.clone(), readiness);
-        self.telemetry.add(health.meter());
+        self.node.telemetry.add(health.meter());
 
         // The node's departure waits for the client's outstanding calls.
         let leaving = self.leaving.clone();
@@ -609,7 +558,7 @@ impl Registry {
         });
         core.tasks().spawn("groups.flush", flush);
 
-        clients::start(core, &self.functions, key, health)
+        clients::start(core, &self.node.functions, key, health)
     }
 }
 
