@@ -71,7 +71,7 @@ pub(crate) enum TailResponse {
         #[serde(deserialize_with = "crate::schema::or_default")]
         timing: Option<PageTiming>,
     },
-    /// The reader has applied entries that the group has lost. Only for a request with a mark.
+    /// The reader has applied entries that the group has lost.
     Diverged,
 }
 

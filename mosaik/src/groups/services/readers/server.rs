@@ -248,7 +248,7 @@ async fn entries(
         return Some(TailResponse::Missing);
     }
     if has_diverged(core, &node, from.index, mark).await? {
-        return Some(if mark.is_some() { TailResponse::Diverged } else { TailResponse::Missing });
+        return Some(TailResponse::Diverged);
     }
 
     let seen = *seen.borrow();

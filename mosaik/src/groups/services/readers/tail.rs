@@ -38,8 +38,8 @@ const WARN_AT_STARTS: u32 = 3;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TailEnd {
     Requested,
-    /// The members do not serve it: they lack services, or it does not fit them. As an
-    /// observer it gets in, or learns what differs.
+    /// The members do not serve it, or it does not fit them. As an observer it gets in, or learns
+    /// what differs.
     Refused,
 }
 
