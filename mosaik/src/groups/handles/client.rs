@@ -1,9 +1,6 @@
 //! The handle of a client of a state machine.
 
-use std::{
-    fmt,
-    sync::{Arc, OnceLock},
-};
+use std::sync::{Arc, OnceLock};
 
 use tokio::time::timeout;
 
@@ -58,6 +55,8 @@ type QueryCaller<M> = PeerCaller<<M as StateMachine>::Query, <M as StateMachine>
 /// # Ok(())
 /// # }
 /// ```
+#[derive(derive_more::Debug)]
+#[debug("Client({})", self.id().fmt_short())]
 pub struct Client<M: StateMachine> {
     handle: Arc<ClientHandle>,
     /// Created by the first query.
@@ -216,11 +215,5 @@ impl<M: StateMachine> Client<M> {
 impl<M: StateMachine> Clone for Client<M> {
     fn clone(&self) -> Self {
         Self { handle: self.handle.clone(), queries: self.queries.clone(), weak: self.weak.clone() }
-    }
-}
-
-impl<M: StateMachine> fmt::Debug for Client<M> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Client({})", self.id().fmt_short())
     }
 }

@@ -14,7 +14,7 @@ use crate::{
         OnceKey, Quorum,
         replica::format::Format,
         services::clients::{
-            ClientHandle, ReadError,
+            ClientHandle,
             connection::{ClientError, MemberContact},
             protocol::{QUERIES, function_id},
         },
@@ -139,13 +139,7 @@ impl UntypedClient {
             caller.call_encoded(member.peer, query.clone(), limit).await.map_err(ClientError::from)
         };
 
-        match timeout(self.limit, connection.read_within(self.limit, attempt))
-            .await
-            .or(Err(OFFLINE))?
-        {
-            Ok(answer) => Ok(answer),
-            Err(ReadError::Unanswerable(why)) => Err(why),
-            Err(ReadError::Encoding(error)) => Err(error.to_string()),
-        }
+        let answer = timeout(self.limit, connection.read_within(self.limit, attempt)).await;
+        answer.or(Err(OFFLINE))?.map_err(|error| error.to_string())
     }
 }

@@ -116,9 +116,11 @@ impl<E: Debug> From<CallError<E>> for ClientError {
 }
 
 /// The reason why a read is not tried again.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum ReadError {
+    #[error("{0}")]
     Encoding(EncodeError),
+    #[error("{0}")]
     Unanswerable(String),
 }
 

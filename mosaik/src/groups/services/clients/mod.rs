@@ -44,5 +44,5 @@ pub(crate) use self::{
     read::{read_collection, read_query},
     relay::{RelayError, call_leader, relay_responses},
     sender::{ClientHandle, flush, start},
-    server::{ClientAccess, execute_as, serve, serve_queries},
+    server::{ClientAccess, execute_as, is_bonded, serve, serve_queries},
 };

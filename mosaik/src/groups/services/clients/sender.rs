@@ -185,24 +185,20 @@ impl ClientSender {
             }
 
             let members_changed = connection.members.changed();
-            let error = self.step().await.err();
-            if let Some(error) = &error {
-                connection.health.on_failure(error);
-            }
-            core.set_client_presence(
-                error.as_ref().map_or(Presence::Online, |_| Presence::Offline),
-            );
-            if error.is_none() {
+            let Err(error) = self.step().await else {
+                core.set_client_presence(Presence::Online);
                 backoff.reset();
                 continue;
-            }
+            };
+            connection.health.on_failure(&error);
+            core.set_client_presence(Presence::Offline);
 
             self.route = Route::Unknown;
             let is_idle = queue.is_empty();
             let pause = if is_idle { consensus.lease() } else { backoff.pause() };
             tokio::select! {
                 () = sleep(core.random().jittered(pause, 0.5)) => {}
-                () = members_changed, if error == Some(ClientError::NoMembers) => {}
+                () = members_changed, if error == ClientError::NoMembers => {}
                 () = queue.woken(), if is_idle => {}
             }
         }

@@ -70,6 +70,7 @@ pub(crate) struct ClientAccess {
     /// The clients that have greeted this run, and so know its format, with whether they proved the key.
     greeted: Mutex<BTreeMap<PeerId, bool>>,
     evaluator: Arc<ReadEvaluator>,
+    uncommitted: UncommittedLimit,
 }
 
 impl ClientAccess {
@@ -233,7 +234,7 @@ impl ClientAccess {
     }
 }
 
-fn is_bonded(core: &MemberState, peer: PeerId) -> bool {
+pub(crate) fn is_bonded(core: &MemberState, peer: PeerId) -> bool {
     core.bonds().borrow().iter().any(|member| member.bond.peer() == peer)
 }
 
@@ -271,14 +272,12 @@ fn status(
 
 /// Serves the greetings and the calls of a member's clients.
 pub(crate) fn serve(core: &Arc<MemberState>, functions: &Functions) -> Arc<ClientAccess> {
-    let core = Arc::downgrade(core);
-    let functions = functions.clone();
-    let evaluator = Arc::new(ReadEvaluator::new());
     let access = Arc::new(ClientAccess {
-        core: core.clone(),
-        functions,
+        core: Arc::downgrade(core),
+        functions: functions.clone(),
         greeted: Mutex::default(),
-        evaluator: evaluator.clone(),
+        evaluator: Arc::new(ReadEvaluator::new()),
+        uncommitted: UncommittedLimit::new(),
     });
 
     let greeter = access.clone();
@@ -287,13 +286,13 @@ pub(crate) fn serve(core: &Arc<MemberState>, functions: &Functions) -> Arc<Clien
         std::future::ready(response.and_then(|greeting| schema::encode(&greeting).ok()).ok_or(()))
     });
 
-    let shared = Arc::new((UncommittedLimit::new(), evaluator));
+    let responder = access.clone();
     access.serve(CALLS, move |request: Bytes, client| {
-        let core = core.upgrade();
-        let shared = shared.clone();
+        let core = responder.core.upgrade();
+        let access = responder.clone();
         async move {
             let core = core?;
-            let response = match respond(&core, &shared, client, &request).await {
+            let response = match respond(&core, &access, client, &request).await {
                 Ok(response) => response,
                 Err(error) => ClientResponse::Refused(error.report(&core, Some(client))?),
             };
@@ -328,7 +327,7 @@ pub(crate) fn serve_queries<M: StateMachine>(
 
 async fn respond(
     core: &Arc<MemberState>,
-    (uncommitted, evaluator): &(UncommittedLimit, Arc<ReadEvaluator>),
+    ClientAccess { uncommitted, evaluator, .. }: &ClientAccess,
     client: PeerId,
     request: &[u8],
 ) -> Result<ClientResponse, GroupRequestError> {

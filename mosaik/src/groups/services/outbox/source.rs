@@ -26,7 +26,7 @@ use crate::{
         },
         services::{
             clients::{
-                ClientAccess, RelayError, call_leader, poll_limit, wait_for_news,
+                ClientAccess, RelayError, call_leader, is_bonded, poll_limit, wait_for_news,
                 wait_until_current,
             },
             timers::run_on_leader,
@@ -301,8 +301,7 @@ impl<S: OutboxItem> OutboxSource<S> {
     /// Returns `None` unless a member has sent it.
     fn on_ended_claim(&self, claim: EndedClaim, sender: PeerId) -> Option<()> {
         let core = self.core.upgrade()?;
-        let is_member = core.bonds().borrow().iter().any(|member| member.bond.peer() == sender);
-        if !is_member {
+        if !is_bonded(&core, sender) {
             return None;
         }
 

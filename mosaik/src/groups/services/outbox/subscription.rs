@@ -39,7 +39,7 @@ use crate::{
             ClaimStatus, MAX_NAME_BYTES, Offset,
             command::{OutboxAddress, OutboxOperation, OutboxResponse},
         },
-        services::clients::{ClientCounts, ClientHandle, Poller, ReadError},
+        services::clients::{ClientCounts, ClientHandle, Poller},
     },
     lifecycle::WorkGuard,
     schema::sealed,
@@ -214,10 +214,9 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
 
     async fn read(&self, request: OutboxRead) -> Result<OutboxBatch<T>, OutboxError> {
         let read = self.reads.poll(request).await.ok_or(OutboxError::GroupTerminated)?;
-        read.inspect(|batch| self.count(batch)).map_err(|error| match error {
-            ReadError::Encoding(error) => OutboxError::Unreadable(error.to_string()),
-            ReadError::Unanswerable(why) => OutboxError::Unreadable(why),
-        })
+        let batch = read.map_err(|error| OutboxError::Unreadable(error.to_string()))?;
+        self.count(&batch);
+        Ok(batch)
     }
 
     pub(super) async fn skipped_by(&self, subscriber: &str) -> Result<SkippedList, OutboxError> {
