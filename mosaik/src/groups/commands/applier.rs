@@ -191,7 +191,7 @@ impl ReplicaApplier {
     }
 
     fn publish_position(&self, must_wake: bool) {
-        self.writer.set_content(self.replica.origin(), self.replica.marks().unwrap_or_default());
+        self.writer.set_content(self.replica.origin(), self.replica.marks());
 
         let applied = self.replica.applied();
         self.writer.update_applied(|known| known.set(applied) || must_wake);

@@ -70,13 +70,12 @@ impl CheckpointId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ReplicaDigest {
     pub(crate) state: Digest,
-    /// Of the kept responses; `None` from an older node. A hash map in one makes it differ
-    /// between equal replicas, so it is compared only to confirm a member.
-    #[serde(deserialize_with = "schema::or_default")]
+    /// Of the kept responses. A hash map in one makes it differ between equal replicas, so it is
+    /// compared only to confirm a member. It is an `Option` for the sake of the encoding.
     pub(crate) responses: Option<Digest>,
 }
 
-/// A log entry that leaves the replica as it is. Older releases skip it.
+/// A log entry that leaves the replica as it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum ResultsEntry {
     /// Moves the commit index, before and after a load.

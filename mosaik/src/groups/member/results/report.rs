@@ -105,10 +105,7 @@ impl Findings {
             return Some(UNSUITABLE_DIGEST.into());
         }
 
-        let differs_at = match state.unconfirmed() {
-            Some(range) if !range.is_of_other_build => state.differs_at(),
-            _ => None,
-        };
+        let differs_at = state.differs_at().filter(|_| !state.differs_by_build());
         if self.streak > 1 && (differs_at.is_some() || self.has_loaded_lately(Instant::now())) {
             return Some(format!(
                 "differs from the leader's state again after each load ({} times); {NOT_DETERMINISTIC}",

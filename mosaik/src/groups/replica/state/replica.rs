@@ -161,12 +161,8 @@ impl Replica {
         self.machine.is_outdated()
     }
 
-    pub(crate) fn marks(&self) -> Option<OperatorMarks> {
-        self.status.marks
-    }
-
-    fn is_frozen(&self) -> bool {
-        self.status.marks.is_some_and(|marks| marks.is_frozen)
+    pub(crate) fn marks(&self) -> OperatorMarks {
+        self.status.marks.unwrap_or_default()
     }
 
     pub(crate) fn origin(&self) -> StateOrigin {
@@ -499,7 +495,7 @@ impl Replica {
         self.refused
     }
 
-    /// Returns the size of the keys; `None` while a release without services can read the log.
+    /// Returns the size of the keys; `None` until the log has had a client, a key or a timer.
     pub(crate) fn key_usage(&self) -> Option<KeyUsage> {
         self.status.services.as_ref().map(|services| services.keys.usage())
     }

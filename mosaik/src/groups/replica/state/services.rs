@@ -1,4 +1,4 @@
-//! The part of a replica that a release without clients, keys and timers cannot read.
+//! The part of a replica that only a group with clients, keys or timers has.
 
 use std::collections::BTreeMap;
 

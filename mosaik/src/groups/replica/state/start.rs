@@ -71,18 +71,15 @@ impl StartState {
         Self { digest: Digest::hash(&bytes), bytes, version, indices, generation, has_services }
     }
 
-    pub(crate) fn has_hashed_keys(&self) -> bool {
-        self.has_services && self.bytes.starts_with(HAS_HASHED_KEYS)
-    }
-
     /// Returns the state of a backup's services, if it has one, and the machine's state.
     pub(super) fn split(&self) -> Option<(Option<ServiceState>, &[u8])> {
         if !self.has_services {
             return Some((None, &self.bytes));
         }
 
+        let has_hashed_keys = self.bytes.starts_with(HAS_HASHED_KEYS);
         let bytes = self.bytes.strip_prefix(HAS_HASHED_KEYS).unwrap_or(&self.bytes);
-        let (services, state) = ServiceState::take(bytes, self.has_hashed_keys()).ok()?;
+        let (services, state) = ServiceState::take(bytes, has_hashed_keys).ok()?;
         Some((Some(services), state))
     }
 

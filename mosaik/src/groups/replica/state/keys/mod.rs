@@ -1,7 +1,7 @@
 //! The keys of the calls that apply once whoever repeats them, with their first responses.
 //!
 //! A group keeps whole commands until its log sets [`KeyLimits`]. From then on
-//! it keeps hashes, and nodes without that feature cannot follow it.
+//! it keeps hashes.
 
 mod hashed;
 mod index;
@@ -205,7 +205,7 @@ impl KeyUsage {
         self.hashed.as_ref().map(|(limits, _)| *limits)
     }
 
-    /// Returns true if hashes save enough to refuse the nodes that lack them.
+    /// Returns true if the whole keys are so many, or so large, that the group is to keep hashes.
     pub(crate) fn is_large(&self) -> bool {
         self.count >= HASH_FROM_KEYS || self.whole_bytes >= HASH_FROM_BYTES + 100 * self.count
     }

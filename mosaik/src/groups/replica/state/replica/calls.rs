@@ -132,7 +132,7 @@ impl Replica {
         out: &mut Vec<ApplyOutcome>,
     ) -> Result<(), MachinePanic> {
         let is_reported = self.reports_to(id);
-        let is_frozen = self.is_frozen();
+        let is_frozen = self.marks().is_frozen;
         let mut recorded = (self.replay_limit > 0).then_some(calls);
 
         let Self { machine, status, panics, ctx, refused, replay_limit, span_ids, .. } = self;
@@ -236,7 +236,7 @@ impl Replica {
     ) -> Result<(), MachinePanic> {
         if !self.status.open
             || self.is_closed()
-            || self.is_frozen()
+            || self.marks().is_frozen
             || generation != self.status.switches.generation
         {
             return Ok(());
