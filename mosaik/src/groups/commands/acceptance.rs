@@ -84,10 +84,9 @@ fn check_run(
     caller: RunCaller,
     run: &EncodedRun,
 ) -> Result<(LogPayload, bool), GroupRequestError> {
-    let collection = core.collection().map(|content| &**content);
     let (caller, are_cursors_forbidden) = match caller {
         RunCaller::Member(member) => (member, false),
-        RunCaller::Client(client) => (client, forbids_cursors(core, collection, client, run)?),
+        RunCaller::Client(client) => (client, forbids_cursors(core, client, run)?),
     };
 
     let forbidden = core.service::<MethodTickets>().forbidden(core, caller, run)?;
@@ -171,12 +170,7 @@ impl CommandChecker<'_> {
         let is_method_forbidden = !self.forbidden.is_empty()
             && schema::take(command).is_ok_and(|(variant, _)| self.forbidden.contains(&variant));
         is_method_forbidden
-            || self.are_cursors_forbidden
-                && changes_cursor(
-                    self.core.collection().map(|content| &**content),
-                    binding,
-                    command,
-                )
+            || self.are_cursors_forbidden && changes_cursor(self.core, binding, command)
     }
 }
 

@@ -387,10 +387,8 @@ impl ReplicaApplier {
             return;
         }
 
-        use ApplyOutcomeKind::{Executed, Forgotten, Repeated};
         let is_response = |outcome: &mut ApplyOutcome| {
-            outcome.session == self.session
-                && matches!(outcome.kind, Executed(_) | Repeated(_) | Forgotten)
+            outcome.session == self.session && outcome.kind.completes_call()
         };
         if self.out.extract_if(.., is_response).count() > 0
             && let Some(session) = self.replica.session(self.session)

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     groups::{
-        CollectionContent, GroupCaller,
+        GroupCaller, MemberState,
         replica::{
             encoding::run::EncodedRun, format::FormatBinding, outbox::command::OutboxCommand,
         },
@@ -26,8 +26,7 @@ pub(crate) fn may_change_cursors(
 
 /// Returns true if a run has a command on a cursor, and its client lacks the ticket for that.
 pub(super) fn forbids_cursors(
-    core: &GroupCaller,
-    collection: Option<&dyn CollectionContent>,
+    core: &MemberState,
     client: PeerId,
     run: &EncodedRun,
 ) -> Result<bool, GroupRequestError> {
@@ -38,18 +37,13 @@ pub(super) fn forbids_cursors(
     let Some(run) = run.view() else { return Ok(false) };
     let log = log_for_run(core, run.generation)?;
 
-    let is_needed =
-        run.calls.flatten().any(|command| changes_cursor(collection, &log.binding, command));
+    let is_needed = run.calls.flatten().any(|command| changes_cursor(core, &log.binding, command));
     Ok(is_needed && !may_change_cursors(core, client)?)
 }
 
 /// Returns true if a command, in the log's format, takes, moves or removes a cursor, or trims items.
-pub(super) fn changes_cursor(
-    collection: Option<&dyn CollectionContent>,
-    binding: &FormatBinding,
-    command: &[u8],
-) -> bool {
-    let Some(collection) = collection else {
+pub(super) fn changes_cursor(core: &MemberState, binding: &FormatBinding, command: &[u8]) -> bool {
+    let Some(collection) = core.collection() else {
         return OutboxCommand::decode(command).is_some();
     };
 

@@ -80,11 +80,8 @@ pub(crate) fn decode_response<T: DeserializeOwned>(
 pub(super) fn leader_response<T: DeserializeOwned>(
     response: &[u8],
 ) -> Result<T, GroupRequestError> {
-    match decode_response(response) {
-        Some(Ok(response)) => Ok(response),
-        Some(Err(refusal)) => Err(refusal.into()),
-        None => Err(GroupRequestError::BAD_RESPONSE),
-    }
+    let response = decode_response::<T>(response).ok_or(GroupRequestError::BAD_RESPONSE)?;
+    response.map_err(GroupRequestError::Refused)
 }
 
 /// Encodes a message; this cannot fail for the worker's types.

@@ -141,7 +141,7 @@ impl<T: Clone> Outbox<T> {
     /// Returns the offset of the last item that was pushed; [`Offset::START`] before the first.
     #[must_use]
     pub fn end(&self) -> Offset {
-        self.len().checked_sub(1).map_or(self.trimmed, |last| self.offset_at(last))
+        self.offset_after(self.len())
     }
 
     /// Returns the number of items that are kept.

@@ -68,8 +68,7 @@ pub(crate) async fn encode_backup(
     }
 
     // Without a quorum, the state may still wait for its migration.
-    let base = core.formats().log().map(|log| log.base);
-    let format = format_of(core.config(), &snapshot, version, base).ok_or(BackupError::Offline)?;
+    let format = format_of(core, &snapshot, version).ok_or(BackupError::Offline)?;
 
     // A local backup rescues what there is.
     if consistency == Consistency::Strong && !core.config().is_collection() {
@@ -138,8 +137,7 @@ pub(crate) async fn own_state(core: &Arc<MemberState>) -> Result<Bytes, String> 
 fn in_own_types(core: &GroupCaller, snapshot: &Bytes) -> Result<Bytes, String> {
     let (_, version, state, _) =
         state::machine_state(snapshot).map_err(|error| error.to_string())?;
-    let base = core.formats().log().map(|log| log.base);
-    let format = format_of(core.config(), snapshot, version, base);
+    let format = format_of(core, snapshot, version);
 
     let declared = &core.config().formats;
     let from = format.and_then(|format| declared.bind(&format).ok());
@@ -152,14 +150,10 @@ pub(crate) fn ensure_restored(core: &MemberState) -> Result<(), String> {
     core.refusal(Access::WeakRead).map_or(Ok(()), Err)
 }
 
-/// Returns the format of a snapshot of this version, in a log that begins in `base`.
-fn format_of(
-    config: &GroupConfig,
-    snapshot: &[u8],
-    version: u32,
-    base: Option<Arc<Format>>,
-) -> Option<Arc<Format>> {
-    let mut unlogged = base.into_iter().chain(config.formats.all().cloned());
+/// Returns the format of a snapshot of this version from the member's log.
+fn format_of(core: &GroupCaller, snapshot: &[u8], version: u32) -> Option<Arc<Format>> {
+    let base = core.formats().log().map(|log| log.base);
+    let mut unlogged = base.into_iter().chain(core.config().formats.all().cloned());
     state::logged_format(snapshot).or_else(|| unlogged.find(|format| format.version() == version))
 }
 

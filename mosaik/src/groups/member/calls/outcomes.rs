@@ -4,11 +4,7 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use crate::{
     groups::{
-        replica::{
-            encoding::session_id::SessionId,
-            format::Format,
-            state::{ApplyOutcome, ApplyOutcomeKind},
-        },
+        replica::{encoding::session_id::SessionId, format::Format, state::ApplyOutcome},
         types::index::Index,
     },
     util::sync::Mutex,
@@ -75,15 +71,10 @@ pub(crate) fn select_outcomes<T>(
     mut outcomes: Vec<(ApplyOutcome, T)>,
     calls: &Range<u64>,
 ) -> Vec<(ApplyOutcome, T)> {
-    use ApplyOutcomeKind::{Executed, Forgotten, Repeated};
-
-    let completes =
-        |outcome: &ApplyOutcome| matches!(outcome.kind, Executed(_) | Repeated(_) | Forgotten);
-
     outcomes.retain(|(outcome, _)| calls.contains(&outcome.sequence));
-    let end = outcomes.pop_if(|(outcome, _)| !completes(outcome));
+    let end = outcomes.pop_if(|(outcome, _)| !outcome.kind.completes_call());
 
-    outcomes.retain(|(outcome, _)| completes(outcome));
+    outcomes.retain(|(outcome, _)| outcome.kind.completes_call());
     outcomes.sort_by_key(|(outcome, _)| outcome.sequence);
     outcomes.dedup_by_key(|(outcome, _)| outcome.sequence);
     outcomes.extend(end);
@@ -93,6 +84,7 @@ pub(crate) fn select_outcomes<T>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::groups::replica::state::ApplyOutcomeKind;
 
     #[test]
     fn outcomes_of_an_abandoned_request_do_not_overtake() {

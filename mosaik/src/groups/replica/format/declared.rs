@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     id::UniqueId,
-    schema::evolution::{Fidelity, ReadLimit},
+    schema::evolution::{Fidelity, Incompatibility, ReadLimit},
     util::sync::Mutex,
 };
 
@@ -106,18 +106,13 @@ impl FormatRefusal {
                 };
                 format!("the program {ours} needs `compatible_with = {other}` or `migrate`{unset}")
             }
-            Self::Unreadable(RoleIncompatibility(role, difference)) => {
-                let path = &difference.path;
-                let advice = difference.advice;
-                let sides =
-                    format!("{} {ours} and {} {theirs}", difference.reader, difference.writer);
-                format!("in the {role}, {path} is {sides}; {advice}, {migrate}")
-            }
-            Self::Unwritable(RoleIncompatibility(role, difference)) => {
-                let path = &difference.path;
-                let advice = difference.advice;
-                let sides =
-                    format!("{} {ours} and {} {theirs}", difference.writer, difference.reader);
+            Self::Unreadable(RoleIncompatibility(role, difference))
+            | Self::Unwritable(RoleIncompatibility(role, difference)) => {
+                let Incompatibility { path, reader, writer, advice } = &**difference;
+                let sides = match self {
+                    Self::Unreadable(_) => format!("{reader} {ours} and {writer} {theirs}"),
+                    _ => format!("{writer} {ours} and {reader} {theirs}"),
+                };
                 format!("in the {role}, {path} is {sides}; {advice}, {migrate}")
             }
             Self::Lacks(role, limit) => format!(

@@ -185,7 +185,7 @@ impl<M: StateMachine> MachineHost<M> {
 
     /// Clones the state if a snapshot or a savepoint shares it, without blocking readers.
     fn unshare(&self) {
-        let shared = self.published.view().state.clone();
+        let shared = self.published.current();
         // Two references are expected: `shared` and the published one.
         if Arc::strong_count(&shared) > 2 {
             let copy = Arc::new(M::clone(&shared));
@@ -390,7 +390,7 @@ impl<M: StateMachine> ErasedMachine for MachineHost<M> {
     }
 
     fn freeze(&self) -> Box<dyn FrozenMachine> {
-        Box::new(FrozenState { state: self.published.view().state.clone(), zone: self.zone })
+        Box::new(FrozenState { state: self.published.current(), zone: self.zone })
     }
 
     fn restore(&mut self, bytes: &[u8], index: Index) -> Result<(), DecodeError> {
@@ -445,7 +445,7 @@ impl<M: StateMachine> ErasedMachine for MachineHost<M> {
 
     fn on_upgrade(&mut self) -> Result<(), String> {
         let Some(on_upgrade) = M::__on_upgrade() else { return Ok(()) };
-        let state = self.published.view().state.clone();
+        let state = self.published.current();
         let index = self.published.index();
 
         let upgraded = guarded(|| {
@@ -471,14 +471,14 @@ impl<M: StateMachine> RewindableMachine for MachineHost<M> {
         if self.torn_after.is_some_and(|seen| seen <= index) {
             self.publish(index);
         }
-        let saved = self.published.view().state.clone();
+        let saved = self.published.current();
         // After a panic the next command clones again, and reports it.
         let _ = guarded(|| self.unshare());
         saved
     }
 
     fn rewind(&mut self, state: SavedState, index: Index) -> SavedState {
-        let torn = self.published.view().state.clone();
+        let torn = self.published.current();
         self.replace(state.downcast().expect("a savepoint ends with its machine"), index);
         torn
     }

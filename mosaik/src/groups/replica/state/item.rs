@@ -94,12 +94,8 @@ impl LogPayload {
 
     /// Encodes a control entry.
     pub(crate) fn control(time_us: u64, control: &Control) -> Self {
-        let mut out = BytesMut::new();
-        head(&mut out, CONTROL, 0, time_us);
         // Encoding plain numbers and keys cannot fail.
-        let encoded = schema::encode_into(control, &mut out);
-        debug_assert_eq!(encoded, Ok(()));
-        Self(out.freeze())
+        Self::part(CONTROL, time_us, &schema::encode(control).unwrap_or_default())
     }
 
     /// Encodes a part of the start state.

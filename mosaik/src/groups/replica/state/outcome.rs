@@ -53,6 +53,13 @@ pub(crate) enum ApplyOutcomeKind {
     Opened,
 }
 
+impl ApplyOutcomeKind {
+    /// Returns true if the call was processed, now or before, so that its caller does not send it again.
+    pub(crate) fn completes_call(&self) -> bool {
+        matches!(self, Self::Executed(_) | Self::Repeated(_) | Self::Forgotten)
+    }
+}
+
 /// The action that must follow applying an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[must_use]

@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use super::RestoreError;
 use crate::{
@@ -18,7 +18,7 @@ use crate::{
             },
             format::{
                 DeclaredFormats, Format, FormatBinding, FormatRefusal, Translation,
-                earlier::migrate,
+                earlier::migrate, translate::converted,
             },
             machine::{ApplyContext, ErasedMachine, FrozenMachine, MachinePanic, ResponseSink},
         },
@@ -354,11 +354,9 @@ impl VersionedMachine {
         };
 
         let command = up.commands([command], Fidelity::Lossy).unwrap_or_default().concat();
-        let response = |response| {
-            let mut out = BytesMut::new();
-            up.response(&command, response, &mut out).map_or(Bytes::new(), |()| out.freeze())
-        };
-        let responses = responses.map(response);
+        let responses = responses.map(|response| {
+            converted(|out| up.response(&command, response, out)).unwrap_or_default()
+        });
         (command.into(), responses)
     }
 }
@@ -392,10 +390,10 @@ fn apply_translated(
                 other => other,
             };
 
-            let mut agreed_note = BytesMut::new();
-            if !note.is_empty() && down.note(commands[0], note, &mut agreed_note).is_err() {
-                agreed_note.clear();
-            }
+            let agreed_note = match note {
+                [] => Bytes::new(),
+                note => converted(|out| down.note(commands[0], note, out)).unwrap_or_default(),
+            };
             on_response(index, response, &agreed_note);
         })?;
     }

@@ -70,17 +70,8 @@ impl Replica {
         session.used = ctx.log_position().index();
         session.release(lowest_outstanding);
 
-        let due = session.next();
-        if first > due {
-            if is_reported {
-                let gap = ApplyOutcomeKind::Gap { expected: due };
-                out.push(ApplyOutcome::new(id, first, Index::zero(), gap));
-            }
-            ctx.skip(calls.count_commands());
-            return Ok(());
-        }
-
         // Calls that were applied before get their kept responses.
+        let due = session.next();
         for sequence in first..due {
             let Some(call) = calls.next() else { break };
             traces.next();
@@ -92,8 +83,8 @@ impl Replica {
             ctx.skip(call.count_left());
         }
 
-        // The caller encodes the calls of another generation again.
-        if generation != switches.generation {
+        // The caller sends the calls after a gap again, and encodes those of another generation again.
+        if first > due || generation != switches.generation {
             if is_reported {
                 let gap = ApplyOutcomeKind::Gap { expected: due };
                 out.push(ApplyOutcome::new(id, first, Index::zero(), gap));
