@@ -29,7 +29,7 @@ use crate::groups::{
 #[derive(Clone, Copy, derive_more::Debug)]
 pub struct Committed<R> {
     index: Index,
-    /// The state machine's response.
+    /// The state machine's response. `Debug` leaves it out: it need not be printable.
     #[debug(skip)]
     pub response: R,
 }
@@ -64,7 +64,6 @@ impl<R> Display for Committed<R> {
     }
 }
 
-/// The response is left out: it need not be printable.
 /// Compares by index, like all comparisons of this type.
 impl<R, S> PartialEq<Committed<S>> for Committed<R> {
     fn eq(&self, other: &Committed<S>) -> bool {
@@ -136,7 +135,8 @@ impl<R> From<&Committed<R>> for Index {
 #[derive(Clone, derive_more::Debug)]
 pub struct CommittedMany<R> {
     range: IndexRange,
-    /// The state machine's responses, one for each command.
+    /// The state machine's responses, one for each command. `Debug` leaves them out: they need not be
+    /// printable.
     #[debug(skip)]
     pub responses: Vec<R>,
 }
@@ -222,7 +222,6 @@ impl<R> Display for CommittedMany<R> {
     }
 }
 
-/// The responses are left out: they need not be printable.
 /// The result of a query, and the position of the state that gave it.
 ///
 /// It dereferences to the result, and compares and prints as the result does.
