@@ -153,9 +153,13 @@ impl MembershipChanges {
         self.reasons.clear();
     }
 
-    /// Returns the autopilot's actions, or `None` while a change is in progress.
-    pub(super) fn plan(&mut self, view: &AutopilotView, now: Instant) -> Option<Vec<Action>> {
-        (!self.changing).then(|| self.autopilot.plan(view, now))
+    pub(super) fn is_changing(&self) -> bool {
+        self.changing
+    }
+
+    /// Returns the autopilot's next action. Call it only while no change is in progress.
+    pub(super) fn plan(&mut self, view: &AutopilotView, now: Instant) -> Option<Action> {
+        self.autopilot.plan(view, now)
     }
 
     /// Executes an action in a task, which reports the result to the worker.

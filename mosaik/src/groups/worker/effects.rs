@@ -258,7 +258,7 @@ impl Worker {
     pub(super) async fn resume(&mut self) -> Result<(), StorageError> {
         self.peers.resume_later_writers(self.missed_rotation.load(&self.cx));
 
-        let Some(incarnation) = self.formation.resumed() else { return Ok(()) };
+        let Some(incarnation) = self.formation.incarnation() else { return Ok(()) };
         match self.persistence.resume_log(&self.cx).await {
             Ok(None) => {}
             Ok(Some((stored, timing))) => {

@@ -72,13 +72,16 @@ impl Worker {
         }
         self.changes.warn_of_slow_members(&self.cx, &node);
 
-        let Some(actions) = self.changes.plan(&view, Instant::now()) else { return };
+        if self.changes.is_changing() {
+            return;
+        }
+        let action = self.changes.plan(&view, Instant::now());
         if view.open && !view.changing && !view.joint {
             let effects = self.evictions.block(self.changes.autopilot().deferred_removals());
             self.execute_eviction_effects(effects);
         }
 
-        match actions.into_iter().next() {
+        match action {
             Some(Action::Transfer { to, .. }) if needs_comparison(&self.cx, &self.peers, &to) => {
                 self.results.begin_build_change(to)
             }

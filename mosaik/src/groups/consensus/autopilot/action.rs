@@ -1,6 +1,6 @@
 //! The actions that the autopilot plans, and their reasons.
 
-use std::{collections::BTreeSet, fmt};
+use std::collections::BTreeSet;
 
 use crate::groups::types::ids::MemberId;
 
@@ -29,24 +29,6 @@ pub(crate) enum Reason {
     Reluctant,
     /// The votes are spread over more failure domains, or the leaders over more nodes.
     Spread,
-}
-
-impl fmt::Display for Reason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Unfinished => "a change of membership was not finished",
-            Self::JoinRequested => "it asked to join",
-            Self::Stable => "it has caught up and is stable",
-            Self::Even => "the number of voters was even",
-            Self::Restarted => "it has restarted without its log",
-            Self::Leaving => "it is leaving",
-            Self::Evicted => "it was evicted",
-            Self::TicketExpired => "its ticket has run out",
-            Self::Silent => "it was silent for too long",
-            Self::Reluctant => "it would rather not lead",
-            Self::Spread => "it spreads the votes over failure domains",
-        })
-    }
 }
 
 /// A membership change or leadership transfer for the worker to carry out.

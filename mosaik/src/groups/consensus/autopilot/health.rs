@@ -151,6 +151,10 @@ pub(super) fn has_restarted(view: &AutopilotView, member: &MemberId) -> bool {
     view.alive.iter().any(|(peer, present)| member.is_of(peer) && present != member)
 }
 
+pub(super) fn is_willing(view: &AutopilotView, member: &MemberId) -> bool {
+    state(view, member).preference == VotingPreference::Normal
+}
+
 pub(super) fn is_observer(view: &AutopilotView, member: &MemberId) -> bool {
     state(view, member).preference == VotingPreference::Observer
 }

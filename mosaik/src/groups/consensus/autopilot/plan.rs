@@ -40,14 +40,11 @@ pub(crate) struct Autopilot {
 
 impl Autopilot {
     pub(crate) fn new(settings: Settings) -> Self {
-        let health = Health::default();
-        let deferred_removals = BTreeMap::new();
-        let needed = BTreeSet::new();
         Self {
             settings,
-            health,
-            deferred_removals,
-            needed,
+            health: Health::default(),
+            deferred_removals: BTreeMap::new(),
+            needed: BTreeSet::new(),
             returned: BTreeSet::new(),
             transferred: None,
             opened_by: None,
@@ -99,8 +96,7 @@ impl Autopilot {
     pub(crate) fn is_stable(&self, view: &AutopilotView, now: Instant) -> bool {
         let spares =
             view.learners.iter().filter(|learner| !health::is_observer(view, learner)).count();
-        let is_willing =
-            |voter: &MemberId| health::state(view, voter).preference == VotingPreference::Normal;
+        let is_willing = |voter: &MemberId| health::is_willing(view, voter);
 
         !view.changing
             && !view.joint
@@ -113,9 +109,8 @@ impl Autopilot {
             && (is_willing(&view.me) || !view.voters.iter().any(is_willing))
     }
 
-    /// Returns the next action, at most one. Call it again only after that action has completed or
-    /// failed.
-    pub(crate) fn plan(&mut self, view: &AutopilotView, now: Instant) -> Vec<Action> {
+    /// Returns the next action. Call it again only after that action has completed or failed.
+    pub(crate) fn plan(&mut self, view: &AutopilotView, now: Instant) -> Option<Action> {
         self.health.observe(&self.settings, view, now);
         if view.open {
             self.opened_by.get_or_insert(view.log_end);
@@ -124,27 +119,22 @@ impl Autopilot {
         if view.yielded {
             self.deferred_removals.clear();
             self.needed.clear();
-            return Vec::new();
+            return None;
         }
         // `deferred_removals` and `needed` keep their values until the change is committed.
         if view.changing {
-            return Vec::new();
+            return None;
         }
         if view.joint {
-            return vec![Action::FinishJoint { reason: Reason::Unfinished }];
+            return Some(Action::FinishJoint { reason: Reason::Unfinished });
         }
 
         if !view.open {
-            return self
-                .add_learner(view)
-                .or_else(|| self.promote(view, now))
-                .into_iter()
-                .collect();
+            return self.add_learner(view).or_else(|| self.promote(view, now));
         }
 
         self.defer_removals(view, now);
-        let action = self
-            .step_down(view, now)
+        self.step_down(view, now)
             .or_else(|| self.remove_voter(view, now))
             .or_else(|| self.remove_learners(view, now))
             .or_else(|| self.promote(view, now))
@@ -152,8 +142,7 @@ impl Autopilot {
             .or_else(|| self.even_out(view, now))
             .or_else(|| self.spread(view, now))
             .or_else(|| self.prefer(view, now))
-            .or_else(|| self.hand_back(view, now));
-        action.into_iter().collect()
+            .or_else(|| self.hand_back(view, now))
     }
 
     fn cause(&self, view: &AutopilotView, member: &MemberId, now: Instant) -> Option<Reason> {
@@ -178,9 +167,7 @@ impl Autopilot {
             .filter(|learner| health::state(view, learner).matched >= self.opened_by)
             .copied()
             .collect();
-        spares.sort_by_key(|spare| {
-            (health::state(view, spare).preference != VotingPreference::Normal, *spare)
-        });
+        spares.sort_by_key(|spare| (!health::is_willing(view, spare), *spare));
         spares
     }
 
@@ -237,7 +224,7 @@ impl Autopilot {
                 (
                     is_bonded,
                     !state.is_unconfirmed,
-                    state.preference == VotingPreference::Normal,
+                    health::is_willing(view, voter),
                     state.matched,
                     Reverse(state.precedence),
                 )
@@ -400,7 +387,7 @@ impl Autopilot {
         let least = view.voters.iter().filter(|voter| **voter != view.me).min_by_key(|voter| {
             let state = health::state(view, voter);
             let is_fresh = health::is_fresh(&self.settings, view, voter);
-            (is_fresh, state.preference == VotingPreference::Normal, state.matched, **voter)
+            (is_fresh, health::is_willing(view, voter), state.matched, **voter)
         });
         let least = *least?;
 
@@ -427,8 +414,7 @@ impl Autopilot {
         let votes = |member: &MemberId| {
             view.voters.iter().filter(|voter| domain(voter) == domain(member)).count()
         };
-        let is_reluctant =
-            |member: &MemberId| health::state(view, member).preference != VotingPreference::Normal;
+        let is_reluctant = |member: &MemberId| !health::is_willing(view, member);
 
         let followers = view.voters.iter().filter(|voter| **voter != view.me);
         let follower = *followers.max_by_key(|voter| (votes(voter), is_reluctant(voter)))?;
@@ -453,8 +439,7 @@ impl Autopilot {
     /// it is, and so does one that an operator has moved away from that voter.
     fn better_leader(&self, view: &AutopilotView) -> Option<MemberId> {
         let state = |member: &MemberId| health::state(view, member);
-        let willing =
-            view.voters.iter().filter(|voter| state(voter).preference == VotingPreference::Normal);
+        let willing = view.voters.iter().filter(|voter| health::is_willing(view, voter));
         let first = willing.min_by_key(|voter| state(voter).precedence)?;
         let evens_out = state(first).led_groups + 1 < state(&view.me).led_groups;
         (evens_out && self.returned.contains(first)).then_some(*first)
@@ -470,7 +455,7 @@ impl Autopilot {
     }
 
     fn prefer(&mut self, view: &AutopilotView, now: Instant) -> Option<Action> {
-        if health::state(view, &view.me).preference == VotingPreference::Normal {
+        if health::is_willing(view, &view.me) {
             return None;
         }
         let to = self.successor(view, now, |preference| preference == VotingPreference::Normal)?;

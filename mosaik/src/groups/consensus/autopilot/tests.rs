@@ -44,10 +44,8 @@ fn after(pilot: &mut Autopilot, view: &AutopilotView, span: Duration) -> Option<
     let now = Instant::now();
     // Only what is seen counts, from when it is first seen.
     let calm = AutopilotView { changing: true, ..view.clone() };
-    assert!(pilot.plan(&calm, now).is_empty());
-    let mut actions = pilot.plan(view, now + span);
-    assert!(actions.len() < 2, "one change at a time");
-    actions.pop()
+    assert!(pilot.plan(&calm, now).is_none());
+    pilot.plan(view, now + span)
 }
 
 const SOON: Duration = Duration::from_millis(500);
@@ -103,7 +101,7 @@ fn strict_never_goes_below_n_and_defers_the_removal() {
     assert_eq!(strict.deferred_removals(), &BTreeMap::from([(member(3, 1), Reason::Evicted)]));
     assert!(!strict.is_needed(&member(3, 1)));
     // A change under way says nothing else about it.
-    assert!(strict.plan(&AutopilotView { changing: true, ..view }, Instant::now()).is_empty());
+    assert!(strict.plan(&AutopilotView { changing: true, ..view }, Instant::now()).is_none());
     assert_eq!(strict.deferred_removals().len(), 1);
     let mut view = group(3, 1);
     edit(&mut view, 3, |member| member.evict = true);

@@ -87,11 +87,6 @@ impl Config {
         self.strict.map_or(1, |n| n.max(majority(self.expected_founders.unwrap_or(0))))
     }
 
-    /// Returns [`wanted_voters`] for the configured `max_voters`.
-    pub(crate) fn voters_of(&self, members: usize) -> usize {
-        wanted_voters(members, self.max_voters)
-    }
-
     /// A restore needs a new group, also on a node that otherwise only joins.
     pub(super) const fn never_founds(&self) -> bool {
         self.joins_only && !self.awaits_restore

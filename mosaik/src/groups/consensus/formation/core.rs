@@ -134,14 +134,6 @@ impl Formation {
         self.phase = Some(Phase::Member(MemberPhase::new(incarnation)));
     }
 
-    /// Before the first input: returns the incarnation that was passed to [`Self::resume`].
-    pub(crate) fn resumed(&self) -> Option<IncarnationId> {
-        match &self.phase {
-            Some(Phase::Member(state)) => Some(state.incarnation),
-            _ => None,
-        }
-    }
-
     /// Once this node has left its incarnation, it only joins that one or a descendant: anything else
     /// would replace its stored log, which is safe only if a quorum has the state.
     pub(crate) fn await_readmission(&mut self) {
@@ -447,8 +439,12 @@ impl Formation {
         self.wake = Some(self.wake.map_or(at, |before| before.min(at)));
     }
 
-    pub(super) fn nonce(&mut self) -> u64 {
-        self.rng.random()
+    /// Returns true if the time has come, and otherwise requests a tick for it.
+    pub(super) fn is_due(&mut self, at: Instant) -> bool {
+        if self.now < at {
+            self.wake_at(at);
+        }
+        self.now >= at
     }
 
     /// Leaves an incarnation unconditionally.

@@ -6,6 +6,7 @@ use rand::RngExt;
 use tokio::time::Instant;
 
 use super::{
+    config::wanted_voters,
     core::Formation,
     effect::{Effect, FormationEvent},
     phase::Phase,
@@ -21,8 +22,7 @@ pub(crate) const NO_CAPACITY: Duration = Duration::from_secs(10);
 
 impl Formation {
     pub(super) fn step_idle(&mut self, since: Instant) -> Phase {
-        if self.now < self.paused_until {
-            self.wake_at(self.paused_until);
+        if !self.is_due(self.paused_until) {
             return Phase::Idle(since);
         }
 
@@ -60,10 +60,8 @@ impl Formation {
             return self.join(leader, incarnation, true);
         }
 
-        match self.founding_time(since) {
-            Some(at) if at <= self.now => return self.found(),
-            Some(at) => self.wake_at(at),
-            None => {}
+        if self.founding_time(since).is_some_and(|at| self.is_due(at)) {
+            return self.found();
         }
         Phase::Idle(since)
     }
@@ -78,10 +76,8 @@ impl Formation {
         let queued =
             if self.peers.has_candidates(&self.peer) { 3 * self.spread } else { Duration::ZERO };
         let until = self.started + self.config.bootstrap_delay + queued;
-        if self.now >= until || self.peers.all_responded(&self.peer) {
+        if self.peers.all_responded(&self.peer) || self.is_due(until) {
             self.ready_since = Some(self.now);
-        } else {
-            self.wake_at(until);
         }
     }
 
@@ -112,13 +108,7 @@ impl Formation {
     /// Returns true if a peer has had no capacity for this node, and more nodes are on its side.
     fn is_beside_full_group(&mut self) -> bool {
         let Some(refused_at) = self.refused_at else { return false };
-        let until = refused_at + NO_CAPACITY;
-        if until <= self.now {
-            return false;
-        }
-
-        self.wake_at(until);
-        self.peers.founders().count() < MAX_MEMBERS / 2
+        !self.is_due(refused_at + NO_CAPACITY) && self.peers.founders().count() < MAX_MEMBERS / 2
     }
 
     pub(crate) fn founding_quorum(&self) -> FoundingQuorum {
@@ -154,7 +144,8 @@ impl Formation {
         let candidates = self.peers.bonded().filter(|(_, status)| {
             status.is_founder() && (!status.open || status.incarnation == Some(incarnation))
         });
-        self.config.voters_of(1 + candidates.count()).max(self.config.strict.unwrap_or(1))
+        let wanted = wanted_voters(1 + candidates.count(), self.config.max_voters);
+        wanted.max(self.config.strict.unwrap_or(1))
     }
 
     /// Returns true if more than 2m-1 nodes could found a strict group that needs m founders. Only

@@ -50,8 +50,7 @@ impl Formation {
 
         if let Some((leader, status)) = self.peers.leader_of(incarnation) {
             let leader = *leader;
-            let yielded = status.yielded_to.is_some();
-            if yielded {
+            if status.yielded_to.is_some() {
                 return Phase::Parting(self.abandon(incarnation, None, DiscardReason::NotJoined));
             }
             entering.leader_seen_at = self.now;
@@ -59,12 +58,11 @@ impl Formation {
         }
 
         let until = entering.leader_seen_at + self.config.abandon_after + self.spread;
-        if self.now >= until {
+        if self.is_due(until) {
             let reason =
                 if entering.founds { DiscardReason::NoLeader } else { DiscardReason::NotJoined };
             return Phase::Parting(self.abandon(incarnation, None, reason));
         }
-        self.wake_at(until);
         Phase::Entering(entering)
     }
 

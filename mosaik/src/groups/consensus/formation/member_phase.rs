@@ -8,7 +8,7 @@ use super::{
     input::FormationView,
     message::{IncarnationEnd, Message},
     phase::{MemberPhase, PartingPhase, Phase},
-    status::{FormationStatus, FoundingQuorum, Stage},
+    status::{FormationStatus, FoundingQuorum},
 };
 use crate::{groups::types::ids::MemberId, id::PeerId};
 
@@ -115,11 +115,7 @@ impl Formation {
 
         let delay = if lost { Duration::ZERO } else { self.config.reform_after };
         let until = *state.deserted_since.get_or_insert(self.now) + delay;
-        if self.now < until {
-            self.wake_at(until);
-            return None;
-        }
-        Some(self.discard(state.incarnation, DiscardReason::Deserted))
+        self.is_due(until).then(|| self.discard(state.incarnation, DiscardReason::Deserted))
     }
 
     /// Applies the leader's rules, or clears their state if this node does not lead.
@@ -159,11 +155,8 @@ impl Formation {
         // Never at once: after `Input::Kept` the view is out of date.
         let delay = if is_lost { self.config.stagger } else { self.config.abandon_after };
         let until = *state.leaderless_since.get_or_insert(self.now) + delay;
-        if self.now < until {
-            self.wake_at(until);
-            return None;
-        }
-        Some(self.abandon(state.incarnation, view.log_end, DiscardReason::Dissolved))
+        self.is_due(until)
+            .then(|| self.abandon(state.incarnation, view.log_end, DiscardReason::Dissolved))
     }
 
     /// Opens the incarnation once each voter has acknowledged the membership, after which none of
@@ -243,9 +236,7 @@ impl Formation {
             .peers
             .bonded()
             .filter(|(_, status)| {
-                status.stage == Stage::Member
-                    && status.incarnation == Some(incarnation)
-                    && !view.membership.contains(&status.member)
+                status.is_member_of(incarnation) && !view.membership.contains(&status.member)
             })
             .map(|(peer, status)| (*peer, status.member))
             .collect();
@@ -269,11 +260,7 @@ impl Formation {
     /// Raft node makes no competing claim. The two may differ, because a removed member may never
     /// have learned of the leader that removed it.
     fn is_known_leader(&self, peer: &PeerId, state: &MemberPhase, view: &FormationView) -> bool {
-        let leads = |status: &FormationStatus| {
-            status.leading
-                && status.stage == Stage::Member
-                && status.incarnation == Some(state.incarnation)
-        };
+        let leads = |status: &FormationStatus| status.leads(state.incarnation);
         let other_leads = view.leading
             || self.peers.bonded().any(|(other, status)| {
                 other != peer && view.leader == Some(status.member) && leads(status)

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::{
     config::Config,
     message::IncarnationEnd,
-    status::{FormationStatus, FoundingQuorum, QuorumStatus, Stage},
+    status::{FormationStatus, FoundingQuorum, QuorumStatus},
 };
 use crate::{
     groups::types::{
@@ -210,11 +210,7 @@ impl Peers {
         &self,
         incarnation: IncarnationId,
     ) -> Option<(&PeerId, &FormationStatus)> {
-        self.bonded().find(|(_, status)| {
-            status.leading
-                && status.stage == Stage::Member
-                && status.incarnation == Some(incarnation)
-        })
+        self.bonded().find(|(_, status)| status.leads(incarnation))
     }
 
     /// Returns the leaders of the open incarnations other than `ours`.

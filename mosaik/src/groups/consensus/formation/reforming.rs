@@ -2,8 +2,6 @@
 
 use std::{cmp::Reverse, time::Duration};
 
-use tokio::time::Instant;
-
 use super::{
     core::Formation,
     effect::DiscardReason,
@@ -11,7 +9,7 @@ use super::{
     message::Message,
     phase::{MemberPhase, PartingPhase, QuorumLoss},
     retention::NextStep,
-    status::{FormationStatus, LogPosition, QuorumStatus, Stage},
+    status::{FormationStatus, LogPosition, QuorumStatus},
 };
 use crate::{groups::types::ids::IncarnationId, id::PeerId};
 
@@ -57,22 +55,12 @@ impl Formation {
         view.open || view.logged > 0 && (self.config.is_on_disk || self.config.strict.is_none())
     }
 
-    /// Returns true if the time has come, and otherwise requests a tick for it.
-    pub(super) fn is_due(&mut self, at: Instant) -> bool {
-        if self.now < at {
-            self.wake_at(at);
-        }
-        self.now >= at
-    }
-
     /// Returns the bonded members of an incarnation.
     fn bonded_members(
         &self,
         incarnation: IncarnationId,
     ) -> impl Iterator<Item = (&PeerId, &FormationStatus)> {
-        self.peers.bonded().filter(move |(_, status)| {
-            status.stage == Stage::Member && status.incarnation == Some(incarnation)
-        })
+        self.peers.bonded().filter(move |(_, status)| status.is_member_of(incarnation))
     }
 
     /// Returns the open incarnation that a member of `ours` may leave for without a contest.

@@ -108,15 +108,14 @@ impl Formation {
         }
         if let Some(challenge) = &state.challenge {
             let waits = larger.iter().any(|(_, theirs)| *theirs == challenge.rival);
-            if waits && self.now < challenge.again_at {
-                self.wake_at(challenge.again_at);
+            if waits && !self.is_due(challenge.again_at) {
                 return;
             }
         }
 
         let (peer, rival) = *larger[self.rng.random_range(0..larger.len())];
         let Some(history) = self.contest_history() else { return };
-        let nonce = self.nonce();
+        let nonce: u64 = self.rng.random();
         let challenger = score(state, view);
         self.send(peer, Message::Challenge { nonce, challenger, challenged: rival, history });
 
@@ -132,14 +131,15 @@ impl Formation {
     /// Returns true if a `Yield` was proposed and may still be committed.
     fn is_yielding(&mut self, state: &MemberPhase) -> bool {
         let Some((FormationProposal::Yield { winner }, at)) = state.proposed else { return false };
-        if winner == state.incarnation {
-            return false;
-        }
-        let until = at + self.config.dissolve_after;
-        if self.now < until {
-            self.wake_at(until);
-        }
-        self.now < until
+        winner != state.incarnation && !self.is_due(at + self.config.dissolve_after)
+    }
+
+    /// Returns true if this node leads an open incarnation that has not begun to yield.
+    fn may_contest(&mut self, state: &MemberPhase, view: &FormationView) -> bool {
+        view.leading
+            && view.open
+            && self.yield_winner(state, view).is_none()
+            && !self.is_yielding(state)
     }
 
     /// Handles a `Challenge`: yields if the challenger's score beats the current local one, and
@@ -152,8 +152,7 @@ impl Formation {
         nonce: u64,
         (challenger, theirs): (ContestScore, &HistorySummary),
     ) {
-        let able = view.leading && view.open && self.yield_winner(state, view).is_none();
-        if !able || self.is_yielding(state) || challenger.incarnation == state.incarnation {
+        if !self.may_contest(state, view) || challenger.incarnation == state.incarnation {
             return;
         }
 
@@ -194,10 +193,8 @@ impl Formation {
                 && challenge.rival == winner.incarnation
                 && self.now < challenge.again_at
         });
-        let able = view.leading && view.open && self.yield_winner(state, view).is_none();
         if is_expected
-            && able
-            && !self.is_yielding(state)
+            && self.may_contest(state, view)
             && !self.keeps_state(state, view, winner.incarnation)
         {
             state.challenge = None;
@@ -251,8 +248,7 @@ impl Formation {
                     .chain(view.membership.learners.iter().copied());
                 let has_followers =
                     members.any(|member| member != self.me && !self.peers.is_dead(&member));
-                if view.leading && has_followers && self.now < seen + self.config.retry {
-                    self.wake_at(seen + self.config.retry);
+                if view.leading && has_followers && !self.is_due(seen + self.config.retry) {
                     return None;
                 }
 
@@ -267,15 +263,12 @@ impl Formation {
                 None
             }
             Winner::Cycle(_) | Winner::Unseen => {
-                let until = seen + self.config.reform_after;
-                if view.leading && self.now >= until {
+                if view.leading && self.is_due(seen + self.config.reform_after) {
                     let proposed = state.proposed.map(|(proposal, _)| proposal);
                     if proposed != Some(take_back) {
                         self.event(FormationEvent::YieldWithdrawn { incarnation: ours });
                     }
                     self.propose_once(state, take_back);
-                } else if view.leading {
-                    self.wake_at(until);
                 }
                 None
             }
@@ -335,11 +328,7 @@ impl Formation {
         }
 
         let until = *state.stuck_since.get_or_insert(self.now) + self.config.dissolve_after;
-        if self.now >= until {
-            return Some(self.abandon(ours, view.log_end, DiscardReason::NoLeader));
-        }
-        self.wake_at(until);
-        None
+        self.is_due(until).then(|| self.abandon(ours, view.log_end, DiscardReason::NoLeader))
     }
 }
 

@@ -112,6 +112,14 @@ impl FormationStatus {
         }
     }
 
+    pub(super) fn is_member_of(&self, incarnation: IncarnationId) -> bool {
+        self.stage == Stage::Member && self.incarnation == Some(incarnation)
+    }
+
+    pub(super) fn leads(&self, incarnation: IncarnationId) -> bool {
+        self.leading && self.is_member_of(incarnation)
+    }
+
     /// Returns true if the node leads an incarnation that accepts commands.
     pub(super) fn leads_open(&self) -> bool {
         self.leading && self.open && self.yielded_to.is_none() && self.stage == Stage::Member

@@ -34,8 +34,7 @@ impl World {
             return;
         }
         let view = self.view(host, raft);
-        let actions = self.hosts[host].autopilot.plan(&view, self.now);
-        for action in actions {
+        if let Some(action) = self.hosts[host].autopilot.plan(&view, self.now) {
             self.note(|| format!("{host}: {action:?}"));
             self.act(host, action);
             if !view.open {
