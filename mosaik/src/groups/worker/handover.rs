@@ -212,7 +212,7 @@ pub(super) fn spawn_handover(
         Some(log) => (cx.core.formats().get(log.agreed), log.generation),
         None => (None, 0),
     };
-    // A release without formats bonds only with members that have its types.
+    // A leader claims no log if it has just left its incarnation, or lost its bond.
     let format = (format.unwrap_or_else(|| cx.config().formats.own.clone()), generation);
 
     let (retained, leader) = match handover.begin(cx.bonds.get(&leader)) {

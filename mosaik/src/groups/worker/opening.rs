@@ -42,53 +42,49 @@ impl LocalInitialState {
         // One attempt at a time: interleaved parts would not assemble into a state.
         let Ok(permit) = self.attempt.clone().try_acquire_owned() else { return };
 
-        let opening =
-            GroupOpener { core: cx.core.clone(), version: cx.base_format().version(), node };
+        let core = cx.core.clone();
+        let version = cx.base_format().version();
         cx.core.tasks().spawn("groups.opening", async move {
-            if opening.log_initial_state(start).await.is_some() {
-                let open = LogPayload::control(opening.core.now_us(), &Control::Open);
-                drop(opening.node.propose(open).await);
+            if log_initial_state(&core, &node, start, version).await.is_some() {
+                let open = LogPayload::control(core.now_us(), &Control::Open);
+                drop(node.propose(open).await);
             }
             drop(permit);
         });
     }
 }
 
-struct GroupOpener {
-    core: Arc<MemberState>,
+/// Logs the initial state and waits for its commit; returns `None` if that fails. A state that
+/// is unencodable or too large is skipped with a warning.
+async fn log_initial_state(
+    core: &MemberState,
+    node: &RaftNode,
+    start: Arc<dyn FrozenMachine>,
     version: u32,
-    node: RaftNode,
-}
-
-impl GroupOpener {
-    /// Logs the initial state and waits for its commit; returns `None` if that fails. A state that
-    /// is unencodable or too large is skipped with a warning.
-    async fn log_initial_state(&self, start: Arc<dyn FrozenMachine>) -> Option<()> {
-        let group = self.core.config().id.fmt_short();
-        let encoded =
-            self.core.tasks().blocking("groups.start", move || StartState::of(&*start)).await?;
-        let mut start = match encoded {
-            Ok(start) => start,
-            Err(error) => {
-                tracing::warn!(%group, %error, "the initial state cannot be \
-                    encoded: a member with a different initial state keeps it");
-                return Some(());
-            }
-        };
-        start.version = self.version;
-
-        let mut last = None;
-        for part in start.items(self.core.now_us()) {
-            let mut proposal = self.node.propose(part).await.ok()?;
-            proposal.appended().await.ok()?;
-            last = Some(proposal);
-        }
-
-        let Some(last) = last else {
-            tracing::warn!(%group, "the initial state is larger than 2 TiB: a \
-                member with a different initial state keeps it");
+) -> Option<()> {
+    let group = core.config().id.fmt_short();
+    let encoded = core.tasks().blocking("groups.start", move || StartState::of(&*start)).await?;
+    let mut start = match encoded {
+        Ok(start) => start,
+        Err(error) => {
+            tracing::warn!(%group, %error, "the initial state cannot be \
+                encoded: a member with a different initial state keeps it");
             return Some(());
-        };
-        last.committed().await.ok().map(drop)
+        }
+    };
+    start.version = version;
+
+    let mut last = None;
+    for part in start.items(core.now_us()) {
+        let mut proposal = node.propose(part).await.ok()?;
+        proposal.appended().await.ok()?;
+        last = Some(proposal);
     }
+
+    let Some(last) = last else {
+        tracing::warn!(%group, "the initial state is larger than 2 TiB: a \
+            member with a different initial state keeps it");
+        return Some(());
+    };
+    last.committed().await.ok().map(drop)
 }

@@ -49,11 +49,6 @@ impl AppendSink {
         self.traffic.sent.add(message.len());
         self.writer.push(message).map_err(lost)
     }
-
-    /// Aborts the stream, and sends the reason to the peer.
-    pub(super) fn reset(&mut self, reason: CloseReason) {
-        self.writer.reset(reason);
-    }
 }
 
 impl Sink<Bytes> for AppendSink {
@@ -93,10 +88,6 @@ impl AppendSource {
     pub(super) fn new(stream: RecvStream, traffic: Arc<Traffic>) -> Self {
         Self { reader: MessageReader::new(stream, APPEND_LIMIT), traffic }
     }
-
-    fn stop(&mut self, reason: CloseReason) {
-        self.reader.stop(reason);
-    }
 }
 
 impl Stream for AppendSource {
@@ -106,7 +97,7 @@ impl Stream for AppendSource {
         let frame = ready!(self.reader.poll_next_bytes(cx));
         match &frame {
             Ok(Some(message)) => self.traffic.received.add(message.len()),
-            Err(error) if error.is_violation() => self.stop(CloseReason::ProtocolViolation),
+            Err(error) if error.is_violation() => self.reader.stop(CloseReason::ProtocolViolation),
             Ok(None) | Err(_) => {}
         }
 
@@ -154,8 +145,8 @@ pub(super) async fn serve(
     let mut source = AppendSource::new(recv, traffic);
 
     let Some(served) = served else {
-        sink.reset(CloseReason::GroupRefused);
-        return source.stop(CloseReason::GroupRefused);
+        sink.writer.reset(CloseReason::GroupRefused);
+        return source.reader.stop(CloseReason::GroupRefused);
     };
 
     if sink.push(Bytes::new()).is_ok()

@@ -82,7 +82,7 @@ struct EstablishedBond {
 impl LocalBondHello {
     fn new(group: &Arc<BondGroup>, link: &Link, key: AccessKey) -> Self {
         let me = group.me();
-        let number = group.number(link.peer());
+        let number = group.shared.number(link.peer(), Arc::downgrade(group));
         let log_slot = link.reserve_log();
 
         let uses_previous_key = group.keyring.previous() == Some(key);
@@ -166,9 +166,7 @@ fn printable_verdict(verdict: &str) -> String {
 /// outsider, which says nothing about this node's place in the group.
 pub(super) async fn open(group: &Arc<BondGroup>, link: Link) -> Result<BondStream, CloseReason> {
     if has_older_protocol(&link) {
-        let ours = VERSION.to_string();
-        let theirs = link.version().to_string();
-        let mismatch = Mismatch { field: Mismatch::PROTOCOL, ours, theirs, detail: None };
+        let mismatch = Mismatch::new(Mismatch::PROTOCOL, VERSION, link.version());
         group.differs(link.peer(), mismatch, None).await;
         return Err(CloseReason::UnsupportedVersion);
     }
@@ -394,8 +392,8 @@ impl BondHandshake {
         theirs: &Hello,
     ) -> Result<Option<Mismatch>, CloseReason> {
         if theirs.level.is_none() {
-            let (ours, theirs) = (FeatureLevel::ANNOUNCED.into(), "an earlier one".into());
-            return Ok(Some(Mismatch { field: Mismatch::PROTOCOL, ours, theirs, detail: None }));
+            let ours = FeatureLevel::ANNOUNCED;
+            return Ok(Some(Mismatch::new(Mismatch::PROTOCOL, ours, "an earlier one")));
         }
 
         let mut mismatch = ours.differs_from(theirs);
@@ -413,10 +411,8 @@ impl BondHandshake {
             let Err(detail) = verdict else {
                 return Ok(None);
             };
-            let field = Mismatch::SCHEMA;
-            let ours = ours.own.to_string();
-            let theirs = theirs.own.to_string();
-            mismatch.get_or_insert(Mismatch { field, ours, theirs, detail: None }).detail = detail;
+            let of_formats = Mismatch::new(Mismatch::SCHEMA, ours.own, theirs.own);
+            mismatch.get_or_insert(of_formats).detail = detail;
         }
 
         let Some(mut mismatch) = mismatch else { return Ok(None) };

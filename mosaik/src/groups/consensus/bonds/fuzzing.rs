@@ -47,12 +47,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         .sample(encoded(&Greeting { proof: [7; 32], hello }));
 
     let types = Decoder::new("groups/types", |bytes| {
-        let mut mismatch = Mismatch {
-            field: Mismatch::SCHEMA,
-            ours: String::new(),
-            theirs: String::new(),
-            detail: None,
-        };
+        let mut mismatch = Mismatch::new(Mismatch::SCHEMA, "", "");
         let Ok(theirs) = read::<Vec<TypeReport>>(bytes) else { return false };
         mismatch.explain(&types(), &theirs);
         true

@@ -18,7 +18,7 @@ use super::{
     bond::{BondEvent, BondHandle, BondState},
     handshake::{Agreement, Mismatch},
     protocol::BondMessage,
-    registry::{BondNumber, BondRegistryState},
+    registry::BondRegistryState,
     traffic::Traffic,
 };
 use crate::{
@@ -166,11 +166,6 @@ impl BondGroup {
         }
     }
 
-    /// Allocates the number by which a peer names a new bond in requests and heartbeats.
-    pub(super) fn number(self: &Arc<Self>, peer: PeerId) -> BondNumber {
-        self.shared.number(peer, Arc::downgrade(self))
-    }
-
     pub(super) fn me(&self) -> LocalMemberIdentity {
         self.me.lock().clone()
     }
@@ -190,9 +185,9 @@ impl BondGroup {
         if self.was_bonded.load(Ordering::SeqCst) { self.served() } else { None }
     }
 
-    /// Returns the member id of a bonded peer.
-    pub(super) fn member_of(&self, peer: &PeerId) -> Option<MemberId> {
-        self.bonds.lock().get(peer).map(BondHandle::member)
+    /// Returns the Raft node that takes a bonded peer's heartbeats, and that peer's member id.
+    pub(super) fn follower_of(&self, peer: &PeerId) -> Option<(Arc<ServedNode>, MemberId)> {
+        Some((self.served()?, self.bonds.lock().get(peer)?.member()))
     }
 
     pub(super) fn bonds(&self) -> Vec<BondHandle> {
@@ -210,13 +205,9 @@ impl BondGroup {
         Some(bond.state().clone())
     }
 
-    pub(super) fn changes(&self) -> watch::Receiver<()> {
-        self.changes.subscribe()
-    }
-
     /// Waits until there is no bond with a peer.
     pub(super) async fn unbonded(&self, peer: &PeerId) {
-        let mut changes = self.changes();
+        let mut changes = self.changes.subscribe();
         while let Some(bond) = self.bond(peer) {
             tokio::select! {
                 // Cannot fail: `self` owns the sender.

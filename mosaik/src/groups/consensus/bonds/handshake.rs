@@ -65,6 +65,10 @@ impl Mismatch {
     pub(crate) const VERSION: &str = "machine version";
     pub(super) const SCHEMA: &str = "schema";
 
+    pub(super) fn new(field: &'static str, ours: impl Display, theirs: impl Display) -> Self {
+        Self { field, ours: ours.to_string(), theirs: theirs.to_string(), detail: None }
+    }
+
     /// Returns true if both are the same difference, whether or not they have its detail.
     pub(crate) fn is_same(&self, other: &Self) -> bool {
         (self.field, &self.theirs) == (other.field, &other.theirs)
@@ -85,12 +89,7 @@ impl Mismatch {
     fn of(field: &'static str, ours: impl Display, theirs: impl Display) -> Option<Self> {
         let ours = ours.to_string();
         let theirs = theirs.to_string();
-        (ours != theirs).then(|| Self {
-            field,
-            ours: shown(ours),
-            theirs: shown(theirs),
-            detail: None,
-        })
+        (ours != theirs).then(|| Self::new(field, shown(ours), shown(theirs)))
     }
 }
 
@@ -133,12 +132,12 @@ impl Agreement {
                 Mismatch::of(Mismatch::VERSION, self.machine_version, theirs.machine_version)
             })
             .or_else(|| {
-                let short = |schema: &UniqueId| schema.fmt_short().to_string();
-                (self.schema != theirs.schema).then(|| Mismatch {
-                    field: Mismatch::SCHEMA,
-                    ours: short(&self.schema),
-                    theirs: short(&theirs.schema),
-                    detail: None,
+                (self.schema != theirs.schema).then(|| {
+                    Mismatch::new(
+                        Mismatch::SCHEMA,
+                        self.schema.fmt_short(),
+                        theirs.schema.fmt_short(),
+                    )
                 })
             })
     }
@@ -263,18 +262,17 @@ impl Hello {
     /// Returns the first difference that a rollout may not have. Both sides come to the same result.
     pub(super) fn differs_from(&self, theirs: &Self) -> Option<Mismatch> {
         let mut agreements = [self.agreement.clone(), theirs.agreement.clone()];
-        if let (Some(here), Some(there)) = (&self.dry_runs, &theirs.dry_runs) {
-            // With a quorum of 1, a node would found a group of its own whenever it is alone.
-            let may_change = |agreement: &Agreement| {
-                agreement.quorum.starts_with("strict") && agreement.quorum != "strict 1"
-            };
-            if agreements.iter().all(may_change) && (self.has_group() || theirs.has_group()) {
-                agreements[1].quorum = agreements[0].quorum.clone();
-            }
+        // With a quorum of 1, a node would found a group of its own whenever it is alone.
+        let may_change = |agreement: &Agreement| {
+            agreement.quorum.starts_with("strict") && agreement.quorum != "strict 1"
+        };
+        if agreements.iter().all(may_change) && (self.has_group() || theirs.has_group()) {
+            agreements[1].quorum = agreements[0].quorum.clone();
+        }
 
-            for agreement in &mut agreements {
-                agreement.validators.retain(|name| !here.contains(name) && !there.contains(name));
-            }
+        let dry_runs = || self.dry_runs.iter().chain(&theirs.dry_runs).flatten();
+        for agreement in &mut agreements {
+            agreement.validators.retain(|name| dry_runs().all(|dry_run| dry_run != name));
         }
 
         agreements[0].differs_from(&agreements[1])

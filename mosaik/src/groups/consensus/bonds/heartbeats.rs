@@ -54,7 +54,7 @@ pub(super) struct HeartbeatResponse {
     pub(super) count: usize,
     /// The bonds whose members do not follow the sender in that term.
     pub(super) refused: BTreeSet<u64>,
-    /// The sender's clock, in milliseconds since 1970; `None` from an older node.
+    /// The sender's clock, in milliseconds since 1970.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) clock_ms: Option<u64>,
 }
@@ -340,7 +340,7 @@ fn accept(
 
     let count = refused.len() + listed.len();
     for (bond, group, heartbeat) in listed {
-        let follower = group.and_then(|group| Some((group.served()?, group.member_of(&peer)?)));
+        let follower = group.and_then(|group| group.follower_of(&peer));
         match follower.filter(|(node, from)| node.accept_shared(*from, heartbeat, &list.stamp)) {
             // Shorter than the lease: no promise can end between the check and the renewal.
             Some((node, _)) => {
@@ -364,9 +364,7 @@ fn record_commits(shared: &BondRegistryState, peer: PeerId, commits: &[(u64, u64
         // A group that is dropped below takes this lock.
         let group =
             shared.numbers.lock().get(&(peer, bond)).and_then(|known| known.group.upgrade());
-        if let Some((node, from)) =
-            group.and_then(|group| Some((group.served()?, group.member_of(&peer)?)))
-        {
+        if let Some((node, from)) = group.and_then(|group| group.follower_of(&peer)) {
             node.on_leader_commit(from, index);
         }
     }

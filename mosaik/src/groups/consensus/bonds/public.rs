@@ -49,12 +49,6 @@ impl<M> Bonds<M> {
         self.list.borrow().clone()
     }
 
-    /// Returns the bonds whose peer record is known.
-    fn known(&self) -> impl Iterator<Item = Bond<M>> {
-        let list = self.current();
-        (0..list.len()).filter_map(move |position| self.bond(&list[position]))
-    }
-
     /// Returns the number of bonds.
     #[must_use]
     pub fn len(&self) -> usize {
@@ -83,7 +77,8 @@ impl<M> Bonds<M> {
 
     /// Iterates over the bonds in the order of the peer ids.
     pub fn iter(&self) -> impl Iterator<Item = Bond<M>> {
-        self.known().collect::<Vec<_>>().into_iter()
+        let list = self.current();
+        Vec::from_iter(list.iter().filter_map(|bonded| self.bond(bonded))).into_iter()
     }
 
     /// Resolves when a bond is added or ends after this call.

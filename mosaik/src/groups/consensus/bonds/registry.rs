@@ -171,6 +171,7 @@ impl BondRegistryState {
         }
     }
 
+    /// Allocates the number by which a peer names a new bond in requests and heartbeats.
     pub(super) fn number(self: &Arc<Self>, peer: PeerId, group: Weak<BondGroup>) -> BondNumber {
         let number = self.next_number();
         self.numbers.lock().insert((peer, number), NumberedBond { group, heartbeat: None });

@@ -10,11 +10,16 @@ use super::{
     log::RaftLog,
     messages::{WireEntryId, WireMembership, decode, encode},
     snapshot::{LatestSnapshot, RaftSnapshot, SnapshotBody},
-    type_config::{Entry, SnapshotMeta, StoredMembership, Vote, entry_id, term_of},
+    type_config::{Entry, SnapshotMeta, StoredMembership, Vote, entry_id, into_item, term_of},
 };
 use crate::groups::{
+    replica::state::LogPayload,
     storage::{StoredEntry, StoredLog, StoredMember},
-    types::{error::storage::StorageError, index::Index, log_end::LogEndTracker},
+    types::{
+        error::storage::StorageError,
+        index::{Index, Term},
+        log_end::LogEndTracker,
+    },
 };
 
 /// The stored description of a snapshot; part of the disk format.
@@ -54,18 +59,9 @@ pub(crate) fn stored_voters(member: &StoredMember) -> usize {
 }
 
 /// Returns the entries that a stored member's replica would apply after its snapshot.
-pub(crate) fn stored_items(
-    member: &StoredMember,
-) -> Vec<(crate::groups::Term, crate::groups::replica::state::LogPayload)> {
-    let items = member.entries.iter().filter_map(|entry| {
-        match decode_payload(entry.kind, entry.content.clone()) {
-            Ok(EntryPayload::Normal(logged)) => {
-                Some((crate::groups::Term(entry.term), logged.item))
-            }
-            _ => None,
-        }
-    });
-    items.collect()
+pub(crate) fn stored_items(member: &StoredMember) -> Vec<(Term, LogPayload)> {
+    let entries = member.entries.iter().filter_map(|stored| loaded_entry(stored.clone()).ok());
+    entries.filter_map(into_item).collect()
 }
 
 /// Returns the log and the snapshot that a member has stored, or empty ones for a member in memory.

@@ -180,9 +180,7 @@ impl RaftLog {
 
     /// Returns the last position that is known to be committed.
     pub(super) fn committed(&self) -> Cursor {
-        let end = self.committed.load(Ordering::Relaxed);
-        let last = end.checked_sub(1);
-        last.and_then(|last| self.inner.lock().position(last)).unwrap_or_default()
+        self.commit_index().and_then(|last| self.position(last)).unwrap_or_default()
     }
 
     /// Returns the index of the last entry, or `None` before the first.

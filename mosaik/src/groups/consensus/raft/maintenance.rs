@@ -90,9 +90,8 @@ impl MaintenanceTask {
         let token = self.tasks.token().clone();
         let mut metrics = self.raft.server_metrics();
         let mut published: Option<ViewSource> = None;
-        let mut snapshotting: OptionFuture<BoxFuture<'_, Option<PurgePlan>>> = None.into();
+        let mut snapshotting: Option<BoxFuture<'_, Option<PurgePlan>>> = None;
         let mut delayed_purge: Option<(PurgePlan, Instant)> = None;
-        let mut busy = false;
         let mut election_delay = self.draw_election_delay();
         let mut plan = ElectionPlan::Never;
 
@@ -133,13 +132,11 @@ impl MaintenanceTask {
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
                 Ok(()) = appended.changed(), if stall.due().is_none() => self.check_stall(&mut stall),
                 Some(()) = OptionFuture::from(stall.due().map(sleep_until)) => self.check_stall(&mut stall),
-                Some(draft) = drafts.recv(), if !busy => {
-                    snapshotting = Some(Box::pin(self.handle_draft(draft)) as BoxFuture<'_, _>).into();
-                    busy = true;
+                Some(draft) = drafts.recv(), if snapshotting.is_none() => {
+                    snapshotting = Some(Box::pin(self.handle_draft(draft)));
                 }
-                Some(plan) = &mut snapshotting, if busy => {
-                    snapshotting = None.into();
-                    busy = false;
+                Some(plan) = OptionFuture::from(snapshotting.as_mut()) => {
+                    snapshotting = None;
                     delayed_purge = plan.map(|plan| (plan, Instant::now())).or(delayed_purge);
                 }
                 Some(plan) = purge_due(delayed_purge) => {

@@ -18,10 +18,11 @@ use super::{
     node::RaftNode,
     snapshot::{RaftSnapshot, SnapshotBody},
     type_config::{AppendRequest, EntryId, Types, Vote},
+    view::RaftView,
     votes::VoteStage,
     wire::{MessageSink, MessageSource, WireError},
 };
-use crate::groups::types::ids::MemberId;
+use crate::groups::types::{ids::MemberId, index::Term};
 
 /// A snapshot up to this size is hashed in the receiving task, a larger one on a blocking thread.
 const VERIFIED_INLINE: usize = 64 << 10;
@@ -159,11 +160,7 @@ impl RaftNode {
             return Err(RaftServeError::Malformed);
         }
 
-        let view = self.view();
-        let (term, leader) = {
-            let view = view.borrow();
-            (view.term.0, view.leader)
-        };
+        let RaftView { term: Term(term), leader, .. } = *self.current_view();
         let is_over = head.vote.term() < term
             || head.vote.term() == term && leader.is_some_and(|leader| leader != from);
         if is_over {

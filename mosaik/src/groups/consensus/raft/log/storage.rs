@@ -133,24 +133,17 @@ impl RaftLogStorage<Types> for RaftLog {
     }
 
     async fn truncate_after(&mut self, last_log_id: Option<EntryId>) -> Result<(), io::Error> {
-        let end = {
-            let mut inner = self.inner.lock();
-            inner.truncate_after(last_log_id.map(|id| id.index));
-            inner.last()
-        };
-        self.publish(end);
-        self.write(StoredChange::TruncateAfter(last_log_id.map(|id| id.index))).await
+        let last = last_log_id.map(|id| id.index);
+        self.inner.lock().truncate_after(last);
+        self.publish(self.last());
+        self.write(StoredChange::TruncateAfter(last)).await
     }
 
     /// Purges the memory only: the disk was purged when it took the snapshot.
     async fn purge(&mut self, log_id: EntryId) -> Result<(), io::Error> {
         // After a snapshot is installed, `log_id` may be beyond the end of the log.
-        let end = {
-            let mut inner = self.inner.lock();
-            inner.purge(log_id);
-            inner.last()
-        };
-        self.publish(end);
+        self.inner.lock().purge(log_id);
+        self.publish(self.last());
         Ok(())
     }
 }
