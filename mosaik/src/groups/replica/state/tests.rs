@@ -323,33 +323,6 @@ fn decoders_do_not_panic_on_mutated_input() {
     }
 }
 
-/// Not a test of time: run by hand, in release, to see what a command costs.
-#[test]
-#[ignore = "a figure"]
-fn a_million_commands() {
-    let machine = Box::new(MachineHost::new(crate::groups::replica::machine::NoOp));
-    let mut replica = Replica::new(machine, GroupId::zero(), NetworkId::zero());
-    control(&mut replica, Control::OpenSession { session: SESSION, peer: peer() });
-    for a_run in [1, 16, 256] {
-        let due = replica.session(SESSION).unwrap().next;
-        let items: Vec<LogPayload> = (0..1_000_000 / a_run)
-            .map(|number| {
-                let first = due + number * a_run;
-                let mut builder = RunBuilder::new(SESSION, first, first);
-                (0..a_run).for_each(|_| builder.push(&[]));
-                LogPayload::of_runs(number, &[builder.finish()])
-            })
-            .collect();
-        let mut out = Vec::new();
-        let begun = std::time::Instant::now();
-        for item in &items {
-            let _ = replica.apply(Term(1), item, &mut out);
-            out.clear();
-        }
-        println!("{a_run} calls a run: {:?} for a million", begun.elapsed());
-    }
-}
-
 #[test]
 fn response_order_does_not_change_the_state_digest() {
     let mut digests = Vec::new();

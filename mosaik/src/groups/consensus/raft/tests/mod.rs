@@ -5,7 +5,6 @@ mod cluster;
 mod codec;
 mod elections;
 mod failures;
-mod figures;
 mod hostile;
 mod log;
 mod members;
