@@ -140,10 +140,15 @@ impl DeploymentPlan {
             SlowDisk(rng.random_range(0..=1000)),
             WrongClock(rng.random_range(-skew..=skew)),
         ];
-        for fault in faults {
+        for mut fault in faults {
             for _ in 0..[0, 0, 1, 2][rng.random_range(0..4)] {
                 let (at, lasts) = (rng.random_range(0..50), rng.random_range(1..40));
                 events.push(DeploymentEvent::Fault { at, lasts, place: place(rng), fault });
+
+                // Two clocks with one error are a majority of three, which a group's time is meant to follow.
+                if let WrongClock(seconds) = &mut fault {
+                    *seconds = -*seconds;
+                }
             }
         }
 
