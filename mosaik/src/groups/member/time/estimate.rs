@@ -57,6 +57,8 @@ pub(super) struct TimeEstimate {
     anchor: Option<(Duration, Instant)>,
     /// The term of the last other leader whose time was taken.
     followed: Term,
+    /// The last term whose times are this member's own, however late it applies them.
+    pub(super) led: Option<Term>,
     /// The jump with which a leader has resumed the log's time, and its moment.
     first_jump: Option<(Duration, Instant)>,
 }
@@ -75,6 +77,7 @@ impl TimeEstimate {
     /// those of a leader with an earlier time, and leave the time to this member's clock alone.
     pub(super) fn on_reformed(&mut self, now: Instant) {
         self.logged = self.logged.max(self.running(now).unwrap_or_default());
+        self.led = None;
     }
 
     /// Follows the leader's time. An entry that is not `is_recent` may be of any age.

@@ -111,7 +111,7 @@ impl GroupClock {
         let time = Duration::from_micros(time_us);
         let now = Instant::now();
 
-        if let Some(term) = followed {
+        if let Some(term) = followed.filter(|term| Some(*term) != estimate.led) {
             if is_recent {
                 estimate.watch_jump(term, time, now);
             }
@@ -156,15 +156,15 @@ impl GroupClock {
         let bonds = core.bonds().borrow().clone();
         let writers = || bonds.iter().map(|bonded| &bonded.bond).filter(|bond| !bond.is_observer());
 
-        let (leads, unbonded) = match core.node() {
+        let (led, unbonded) = match core.node() {
             Some(node) => {
                 let view = node.current_view();
                 let others = view.members.voters.iter().filter(|voter| !voter.is_of(&core.local()));
                 let unbonded =
                     others.filter(|voter| !writers().any(|bond| voter.is_of(&bond.peer()))).count();
-                (view.role == Role::Leader, unbonded)
+                ((view.role == Role::Leader).then_some(view.term), unbonded)
             }
-            None => (false, 0),
+            None => (None, 0),
         };
         // A member that has gone on alone may have had the one wrong clock.
         let is_alone = self.is_reformed.load(Relaxed) && writers().next().is_none();
@@ -187,9 +187,10 @@ impl GroupClock {
         let clocks = MemberClocks::new(known.collect(), unknown);
 
         // Only a leader's readings are renewed, by its heartbeats.
-        if !leads {
+        if led.is_none() {
             return (estimate.read(&clocks, now), None);
         }
+        estimate.led = led;
 
         let running = estimate.running(now);
         let time = estimate.advance(&clocks, now);
