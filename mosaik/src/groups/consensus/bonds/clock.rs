@@ -44,6 +44,11 @@ impl ClockReading {
         time.clamp(earliest, self.time + (now - self.requested) + TOLERANCE)
     }
 
+    /// Returns the milliseconds since 1970 that the clock shows at least at `now`.
+    pub(super) fn earliest_ms(&self, now: Instant) -> u64 {
+        u64::try_from((self.time + (now - self.received)).as_millis()).unwrap_or(u64::MAX)
+    }
+
     pub(crate) fn is_steady(&self, now: Instant) -> bool {
         self.received - self.even_since >= STEADY_AFTER && now - self.received < STALE_AFTER
     }

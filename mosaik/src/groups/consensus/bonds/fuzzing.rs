@@ -67,7 +67,12 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let heartbeats = vec![(u64::MAX, Heartbeat { term: 7, has_quorum: true }); 3];
     let requests =
         Decoder::new("groups/heartbeats", |bytes| read::<HeartbeatRequest>(bytes).is_ok()).sample(
-            encoded(&HeartbeatRequest { list: 7, heartbeats, commits: vec![(u64::MAX, 7)] }),
+            encoded(&HeartbeatRequest {
+                list: 7,
+                heartbeats,
+                commits: vec![(u64::MAX, 7)],
+                sent_ms: Some(7),
+            }),
         );
     let responses =
         Decoder::new("groups/heartbeat-answers", |bytes| read::<HeartbeatResponse>(bytes).is_ok())

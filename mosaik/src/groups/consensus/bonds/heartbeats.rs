@@ -44,8 +44,12 @@ pub(super) struct HeartbeatRequest {
     /// The heartbeats by the receiver's numbers for the bonds; empty to repeat the list.
     pub(super) heartbeats: Vec<(u64, Heartbeat)>,
     /// The commit indexes that the receiver has not acknowledged, by those numbers. An older node sends none.
-    #[serde(deserialize_with = "crate::schema::or_default", skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) commits: Vec<(u64, u64)>,
+    /// The earliest time that the receiver's own clock can have shown at the sending, in milliseconds since
+    /// 1970. A heartbeat may be under way for seconds, and then says little of the present.
+    #[serde(deserialize_with = "crate::schema::or_default")]
+    pub(super) sent_ms: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -162,7 +166,7 @@ fn collect(
                 heartbeats: Vec::new(),
                 members: Vec::new(),
                 list: shared.next_number(),
-                stamp: LeaseStamp::new(now),
+                stamp: LeaseStamp::new(now, now),
                 refused: Mutex::default(),
                 known_commits: Vec::new(),
             });
@@ -207,7 +211,7 @@ impl HeartbeatRound {
         if is_news || !is_quiet {
             self.notify_leaders(&response.refused, None);
         }
-        self.stamp.advance(sent);
+        self.stamp.advance(sent, sent);
         if is_news || !is_quiet {
             self.notify_leaders(&response.refused, Some(&self.stamp));
         }
@@ -230,10 +234,12 @@ impl HeartbeatRound {
 
     async fn exchange(&self, with_list: bool) -> Option<HeartbeatResponse> {
         let heartbeats = if with_list { self.heartbeats.clone() } else { Vec::new() };
+        let sent_ms = self.peer.clock.lock().map(|clock| clock.earliest_ms(Instant::now()));
         let news = self.new_commits();
         let commits = news.iter().map(|&(at, index)| (self.heartbeats[at].0, index)).collect();
-        let response =
-            self.request(&HeartbeatRequest { list: self.list, heartbeats, commits }).await?;
+        let response = self
+            .request(&HeartbeatRequest { list: self.list, heartbeats, commits, sent_ms })
+            .await?;
 
         let is_accepted = |at: usize| {
             response.count == self.heartbeats.len()
@@ -298,6 +304,10 @@ fn accept(
     request: HeartbeatRequest,
 ) -> HeartbeatResponse {
     record_commits(shared, peer, &request.commits);
+    // After a jump of this node's clock, one heartbeat seems older or newer than it is.
+    let under_way = request.sent_ms.map_or(0, |sent_ms| shared.clock_ms().saturating_sub(sent_ms));
+    let sent = Instant::now().checked_sub(Duration::from_millis(under_way));
+    let sent = sent.unwrap_or_else(Instant::now);
 
     let mut refused = BTreeSet::new();
     let bonds = (peer, 0)..=(peer, u64::MAX);
@@ -310,7 +320,7 @@ fn accept(
         Some((list, _)) => list.clone(),
         None => Arc::new(ReceivedList {
             number: request.list,
-            stamp: LeaseStamp::new(Instant::now()),
+            stamp: LeaseStamp::new(Instant::now(), sent),
             accepted: Mutex::default(),
         }),
     };
@@ -319,7 +329,7 @@ fn accept(
         && is_repeated
         && quiet.holds(shared)
     {
-        list.stamp.advance(Instant::now());
+        list.stamp.advance(Instant::now(), sent);
         return HeartbeatResponse { count: *count, refused, clock_ms: Some(shared.clock_ms()) };
     }
 
@@ -350,7 +360,7 @@ fn accept(
         }
     }
 
-    list.stamp.advance(Instant::now());
+    list.stamp.advance(Instant::now(), sent);
     *list.accepted.lock() = refused.is_empty().then_some((quiet, count));
     if !is_repeated {
         // It may have taken groups from another list.

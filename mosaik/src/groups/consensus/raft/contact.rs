@@ -137,10 +137,10 @@ impl Contact {
 
     fn lock(&self) -> MutexGuard<'_, ContactState> {
         let mut state = self.state.lock();
-        if let Some(at) = state.stamp.as_ref().map(LeaseStamp::get) {
+        if let Some((at, sent)) = state.stamp.as_ref().map(|stamp| (stamp.get(), stamp.sent())) {
             state.leader_contact = state.leader_contact.max(at);
             // Only a shared heartbeat reports commits. An append or a read's heartbeat says nothing of them.
-            state.freshness.on_heartbeat(at);
+            state.freshness.on_heartbeat(sent);
         }
         state
     }

@@ -81,7 +81,8 @@ async fn all_groups_of_two_nodes_share_one_short_heartbeat() {
     let (before, visited) = (net.traffic(&nodes[0].id), visits());
     sleep(LIMIT * 20).await;
     let after = net.traffic(&nodes[0].id);
-    assert_eq!((after.messages - before.messages, after.bytes - before.bytes), (20, 20 * 4));
+    // Seven bytes of each are its date.
+    assert_eq!((after.messages - before.messages, after.bytes - before.bytes), (20, 20 * 12));
     assert_eq!((visits(), without_lease()), (visited, vec![]));
     // One group refuses, and the receiver has lost a part of the list.
     groups[7].1.bonds.serve(Arc::new(Toy { gone: true, ..Toy::default() }));
