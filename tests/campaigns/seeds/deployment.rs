@@ -45,3 +45,27 @@ fn health_of_a_copy_on_a_slow_link_is_true() {
 fn outsiders_do_not_block_the_founding() {
     assert_passes(&[DeploymentEvent::Outsiders(3)]);
 }
+
+/// Runs the events of a seed that have these numbers.
+fn assert_seed_passes(seed: u64, numbers: &[usize]) {
+    let all = DeploymentPlan::new(seed).events;
+    let events = Vec::from_iter(numbers.iter().map(|number| all[*number]));
+    let outcome = run_plan(&DeploymentPlan { seed, events });
+    assert!(outcome.findings.is_empty() && outcome.payments > 0, "seed {seed}: {outcome:#?}");
+}
+
+#[test]
+fn recovery_on_a_slow_disk_succeeds_only_if_it_has_happened() {
+    assert_seed_passes(1040, &[0, 1, 4, 7]);
+    assert_seed_passes(1388, &[0, 1, 2, 3, 8]);
+}
+
+#[test]
+fn staleness_counts_the_time_for_which_a_heartbeat_was_under_way() {
+    assert_seed_passes(1060, &[4, 5, 6, 7, 8]);
+}
+
+#[test]
+fn lock_has_one_holder_after_its_leader_was_cut_off_beside_a_wrong_clock() {
+    assert_seed_passes(1288, &[1, 4, 7]);
+}

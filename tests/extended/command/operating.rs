@@ -215,6 +215,36 @@ async fn lost_node_is_removed_and_a_lost_quorum_is_recovered() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn group_without_commands_is_recovered_at_its_voter_beside_replacements() {
+    let (name, directory) = (unique_name(), tempfile::tempdir().unwrap());
+    let mut nodes = Vec::new();
+    for number in 0..7 {
+        let node = lone(&name).data_dir(directory.path().join(number.to_string()));
+        nodes.push(node.with_storage(Storage::Disk).build().await.unwrap());
+    }
+    discover_all(&nodes).await;
+    // Of members that are equal, the command would take the last.
+    nodes.sort_by_key(|node| node.local().id());
+    let strict = || CollectionConfig::default().with_quorum(Quorum::Strict(3));
+    let open = |node: &Network, config| Map::<u8, u8>::new_with_config(node, "notes", config);
+    let maps = Vec::from_iter(nodes[..3].iter().map(|node| open(node, strict())));
+    for node in &nodes[..3] {
+        within(secs(30), "readiness", node.readiness().wait()).await.unwrap();
+    }
+
+    for lost in Vec::from_iter(nodes.drain(1..3)) {
+        lost.shutdown().await;
+    }
+    within(secs(30), "the lost quorum", maps[0].when().offline()).await;
+    let _new = Vec::from_iter(nodes[1..].iter().map(|node| open(node, strict().join_only())));
+    let reasons = || nodes[4].readiness().reasons().concat();
+    eventually(secs(60), "a replacement", || reasons().contains("1 of its 3")).await;
+
+    succeeds(&mut observing(&name, &nodes[0], "groups recover notes --yes")).await;
+    within(secs(30), "the recovery", maps[0].when().online()).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failed_group_is_shown_with_its_cause() {
     let name = unique_name();
     let node = named(&name, "ada").await;

@@ -218,8 +218,8 @@ pub fn report<'a>(
 }
 
 /// Returns the member that serves a backup, a restore, a recovery, an upgrade or a write: `wanted`, or
-/// else one that is online, writes, runs a release that can do it, is confirmed, and leads or has
-/// the most commands.
+/// else one that is online, writes, runs a release that can do it, is confirmed, and leads, has
+/// the most commands, or votes.
 pub fn operated_member(
     observer: &Observer,
     survey: &Survey,
@@ -243,6 +243,7 @@ pub fn operated_member(
             is_confirmed,
             leads,
             report.committed,
+            member.role.votes(),
         )
     });
 

@@ -114,6 +114,7 @@ impl Worker {
         let name = self.cx.name();
         tracing::warn!(group = %self.cx.group(), "{name} is recovered by hand: acknowledged commands that only the missing \
             members hold can be lost, and so can new ones if those members still run");
+        let before = self.raft.active().map(|active| active.id());
         self.drive(Input::Recover).await;
 
         let core = self.cx.core.clone();
@@ -122,8 +123,15 @@ impl Worker {
             let is_online = |seen: &MemberCondition| {
                 seen.serves(Access::Call) && !is_stranded(core.node().as_deref())
             };
-            let online = timeout(RECOVERY, seen.wait_for(is_online)).await;
-            let _ = done.send(online.map(drop).map_err(|_| Error::Timeout));
+            let is_recovered = async {
+                seen.wait_for(is_online).await.ok()?;
+                // A late append from the dead leader also makes a member online, and withdraws the request.
+                let node = core.node()?;
+                (Some(node.incarnation()) != before || node.read_index().await.is_some())
+                    .then_some(())
+            };
+            let recovered = timeout(RECOVERY, is_recovered).await.ok().flatten();
+            let _ = done.send(recovered.ok_or(Error::Timeout));
         });
     }
 
