@@ -35,8 +35,9 @@ fn join_only(node: &Network) -> PurseHandle {
 }
 
 #[mosaik::network_test(sim, disk, seed = 1)]
-async fn replacements_wait_for_members_that_are_down(mut nodes: [Network; 7]) {
+async fn replacements_wait_for_members_that_are_down(mut nodes: [Network; 8]) {
     let old = Vec::from_iter(nodes[..3].iter().map(join));
+    let _reader = Purse::reader(&nodes[7], key());
     let client = Purse::client(&nodes[6], key());
     within(secs(30), "the founding", client.online()).await;
     client.pay(100).await.unwrap();
@@ -128,4 +129,23 @@ async fn client_and_reader_take_the_rotated_key_of_their_instance(mut nodes: [Ne
     within(secs(30), "the client", client.online()).await;
     assert_eq!(client.pay(1).await.unwrap(), 1);
     within(secs(30), "the reader", reader.when().online()).await;
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn client_waits_with_the_cause_while_named_groups_await_a_restore(mut nodes: [Network; 4]) {
+    for node in 0..3 {
+        reconfigure(&mut nodes, node, |node| node.join_only().await_restore("founding.purse"))
+            .await;
+    }
+
+    let join = |node| Purse::join_as(node, key(), |builder| builder.with_name("purse-7"));
+    let members = Vec::from_iter(nodes[..3].iter().map(join));
+    within(secs(30), "the founding", members[0].when().online()).await;
+    let waits = "is empty, and waits for `mosaik restore`";
+    assert_eq!(nodes[0].readiness().reasons(), [format!("group purse-7 {waits}")]);
+
+    let client = Purse::client(&nodes[3], key());
+    assert!(timeout(secs(20), client.history()).await.is_err());
+    assert!(client.pay(1).await.is_err());
+    assert_eq!(client.refusal(), Some(format!("group founding.purse {waits}")));
 }

@@ -129,7 +129,12 @@ impl StoreSpec<'_> {
         let intent = intent.filter(|name| !name.to_ascii_lowercase().contains(&digits));
 
         let name = intent.clone().unwrap_or_else(|| self.id.masked().into());
-        Title { name: format!("{} {name}", self.kind).into(), intent, voters: "writers" }
+        Title {
+            name: format!("{} {name}", self.kind).into(),
+            intent,
+            of_type: None,
+            voters: "writers",
+        }
     }
 
     fn config(&self, config: &CollectionConfig, groups: &Groups, observer: bool) -> GroupConfig {

@@ -284,6 +284,7 @@ impl<'g> GroupBuilder<'g> {
             title: Title {
                 name: format!("group {}", options.name.as_deref().unwrap_or(&name)).into(),
                 intent: options.name.or_else(|| signature.intent_in(&name)),
+                of_type: signature.intent_in(&name),
                 voters: "voters",
             },
             profile: GroupProfile {
@@ -333,8 +334,9 @@ impl<'g> GroupBuilder<'g> {
 }
 
 impl<M> GroupBuilder<'_, M> {
-    /// Names this group among several of its type. Logs, metrics, the `mosaik` command and flags such as
-    /// `--rotated-keys` then use that name, so give all nodes the same. The id does not depend on it.
+    /// Names this group among several of its type. Logs, metrics and the `mosaik` command then use that
+    /// name, so give all nodes the same. Flags such as `--await-restore` take it, or the type's name for all
+    /// its groups. The id does not depend on it.
     pub fn with_name(mut self, name: impl Into<Arc<str>>) -> Self {
         self.options.name = Some(name.into());
         self

@@ -33,10 +33,12 @@ impl NamedSettings {
         Self { restores: restores.iter().map(hold).collect(), keyrings }
     }
 
-    /// Gives a group its rotated keys: those for its id, or else those for its name.
+    /// Gives a group its rotated keys: those for its id, or else for its name, or else for its type.
     pub(crate) fn with_keyring(&self, config: GroupConfig) -> GroupConfig {
         let named = self.keyrings.iter().filter(|(name, _)| is_name(name, &config));
-        let Some((_, keyring)) = named.max_by_key(|(name, _)| is_id(name, &config)) else {
+        let rank =
+            |name: &str| (is_id(name, &config), config.title.intent.as_deref() == Some(name));
+        let Some((_, keyring)) = named.max_by_key(|(name, _)| rank(name)) else {
             return config;
         };
         GroupConfig { keyring: keyring.bound_to(*config.profile.operator_key.secret()), ..config }
@@ -44,11 +46,13 @@ impl NamedSettings {
 
     /// Keeps the node unready, and the member's log free of commands, until a named group has a state.
     pub(super) fn await_restore(&self, core: &Arc<MemberState>, readiness: &Readiness) {
-        let Some(unopened) = self.restore_guard(core.config()) else { return };
+        if self.restore_guards(core.config()).next().is_none() {
+            return;
+        }
         core.await_restore();
         let empty = readiness.guard();
         empty.set(core.refusal(Access::WeakRead));
-        unopened.set(None);
+        self.on_opened(core.config());
 
         let member = core.clone();
         core.tasks().spawn("groups.restore", async move {
@@ -57,15 +61,13 @@ impl NamedSettings {
         });
     }
 
-    /// A client has nothing to restore, and may share the members' settings.
-    pub(super) fn on_client(&self, config: &GroupConfig) {
-        if let Some(unopened) = self.restore_guard(config) {
-            unopened.set(None);
-        }
+    /// A client counts too: it has nothing to restore, and may share the members' settings.
+    pub(super) fn on_opened(&self, config: &GroupConfig) {
+        self.restore_guards(config).for_each(|unopened| unopened.set(None));
     }
 
-    fn restore_guard(&self, config: &GroupConfig) -> Option<&ReadinessGuard> {
-        self.restores.iter().find_map(|(name, guard)| is_name(name, config).then_some(guard))
+    fn restore_guards(&self, config: &GroupConfig) -> impl Iterator<Item = &ReadinessGuard> {
+        self.restores.iter().filter_map(|(name, guard)| is_name(name, config).then_some(guard))
     }
 
     pub(crate) fn rotations(&self) -> impl Iterator<Item = RotationReport> {
@@ -87,7 +89,7 @@ fn is_id(name: &str, config: &GroupConfig) -> bool {
 
 /// A program may know only the id that a collection's name gives.
 fn is_name(name: &str, config: &GroupConfig) -> bool {
-    config.title.intent.as_deref() == Some(name)
+    [&config.title.intent, &config.title.of_type].iter().any(|own| own.as_deref() == Some(name))
         || is_id(name, config)
         || config.is_collection()
             && *config.profile.operator_key.secret() == UniqueId::from_hex_or_hash(name)

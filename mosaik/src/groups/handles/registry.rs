@@ -543,7 +543,7 @@ impl Registry {
         let tasks = self.node.tasks.for_group(&config.id).child();
         let readiness = config.holds_readiness.then(|| self.node.readiness.guard());
         report_unreadable(&config);
-        self.node.named.on_client(&config);
+        self.node.named.on_opened(&config);
 
         let core = self.new_caller(config, tasks);
         let health = ClientHealth::new(core.clone(), readiness);

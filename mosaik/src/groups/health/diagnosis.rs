@@ -47,7 +47,8 @@ pub(crate) fn outside_incarnation(peers: &PeerStatuses<'_>, view: OutsiderView) 
         return Some(Outage::NotAdmitted { by });
     }
 
-    let members = || statuses().filter(|status| status.stage == Stage::Member);
+    let counts = |status: &FormationStatus| !(status.observer && view.joins_only);
+    let members = || statuses().filter(|status| status.stage == Stage::Member && counts(status));
     if let Some(longest) = members().max_by_key(|status| (status.open, status.index)) {
         // Only members know the voter set, so this count is an upper bound.
         let votes = |status: &&FormationStatus| {

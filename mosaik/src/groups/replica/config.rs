@@ -219,6 +219,8 @@ pub(crate) struct Title {
     pub(crate) name: Arc<str>,
     /// Its name alone, unless that is only the first digits of an id: `game.scores`.
     pub(crate) intent: Option<Arc<str>>,
+    /// The name of its type, which differs from `intent` in a group with a name of its own.
+    pub(crate) of_type: Option<Arc<str>>,
     /// The word for its voters: `writers`.
     pub(crate) voters: &'static str,
 }

@@ -24,8 +24,8 @@ use super::{
 use crate::{
     functions::{CallError, Functions, HandlerPool, PeerCaller},
     groups::{
-        CallOutcome, GroupCaller, GroupKey, Quorum, RequestRefusal, compat::FeatureLevel,
-        replica::format::Format, types::key::KeyProof,
+        CallOutcome, GroupCaller, GroupKey, MemberRefusal, Quorum, RequestRefusal,
+        compat::FeatureLevel, replica::format::Format, types::key::KeyProof,
     },
     id::PeerId,
     schema::{self, EncodeError, Sent},
@@ -47,6 +47,8 @@ pub(crate) enum ClientError {
     NoMembers,
     #[error("has no leader")]
     Offline,
+    #[error("{0}")]
+    NoState(MemberRefusal),
     #[error(
         "refuses this client; check its key and its tickets, and its rotated keys if the members have some"
     )]
@@ -79,7 +81,7 @@ impl ClientError {
     pub(super) fn label(&self) -> &'static str {
         match self {
             Self::NoMembers | Self::Unproved => "no_members",
-            Self::Offline => "no_leader",
+            Self::Offline | Self::NoState(_) => "no_leader",
             // A member that stops lacks the function too.
             Self::Unreachable(_) | Self::NotServed => "unreachable",
             Self::Refused | Self::NotStrict => "refused",
@@ -261,6 +263,9 @@ impl ClientConnection {
         };
         self.state.lock().format = Some(format.clone());
         self.health.on_accepted(format.misfit.as_deref());
+        if let Some(refusal) = status.refusal {
+            return Err(ClientError::NoState(refusal));
+        }
         Ok(MemberContact { peer, status, format, greeted_at: Instant::now() })
     }
 

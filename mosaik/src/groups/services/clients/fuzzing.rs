@@ -40,6 +40,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let id = format.id();
 
     let status = ServingStatus {
+        refusal: Some(crate::groups::MemberRefusal::AwaitsRestore),
         leader: peer,
         term: Term(7),
         incarnation,

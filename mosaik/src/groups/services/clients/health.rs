@@ -147,7 +147,7 @@ impl ClientHealth {
                 error.is_refusal().then(|| state.refused_at.unwrap_or_else(Instant::now));
             if state.refused_at.is_some_and(|at| at.elapsed() >= SILENCE) {
                 state.refusal = Some(reason.clone());
-            } else if *error == ClientError::Offline {
+            } else if matches!(error, ClientError::Offline | ClientError::NoState(_)) {
                 // Only a member that admits the client says so.
                 state.refusal = None;
             }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     groups::{
-        RequestRefusal, StateMachine,
+        MemberRefusal, RequestRefusal, StateMachine,
         compat::FeatureLevel,
         replica::{
             encoding::session_id::SessionId,
@@ -80,6 +80,9 @@ pub(crate) struct ServingStatus {
     /// The types in which the member takes a [`ReadBatch`]; `None` if it takes none.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(crate) read_types: Option<ReadTypes>,
+    /// The reason why the group has no state to serve yet.
+    #[serde(deserialize_with = "crate::schema::or_default")]
+    pub(crate) refusal: Option<MemberRefusal>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -267,6 +267,7 @@ fn status(
         generation: log.generation,
         format: (known != Some(log.binding.agreed_id)).then(|| agreed.encode()),
         read_types: evaluator.read_types(core),
+        refusal: seen.check(Access::WeakRead).err(),
     })
 }
 
