@@ -59,7 +59,6 @@ pub(super) struct HeartbeatResponse {
     /// The bonds whose members do not follow the sender in that term.
     pub(super) refused: BTreeSet<u64>,
     /// The sender's clock, in milliseconds since 1970.
-    #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) clock_ms: Option<u64>,
 }
 

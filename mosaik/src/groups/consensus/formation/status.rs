@@ -71,8 +71,7 @@ pub(crate) struct FormationStatus {
     pub(crate) timing: Timing,
     pub(crate) quorum: QuorumStatus,
     pub(crate) lineage: Lineage,
-    /// Only nodes with equal values found together. Older ones send none.
-    #[serde(deserialize_with = "crate::schema::or_default")]
+    /// Only nodes with equal values found together.
     pub(crate) founding_quorum: FoundingQuorum,
     /// The state began with a backup. The worker sends it, since its own fields follow this type's.
     #[serde(skip)]

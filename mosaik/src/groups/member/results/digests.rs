@@ -13,15 +13,14 @@ pub(super) const KEPT: usize = 8;
 pub(crate) struct DigestTable(pub(super) VecDeque<(CheckpointId, BTreeMap<PeerId, ReplicaDigest>)>);
 
 impl DigestTable {
-    /// Records a digest. Returns the peers that can now be compared with `me`, each with whether its
-    /// state differs.
+    /// Records a digest. Returns the peers that can now be compared with `me`, and differ.
     pub(crate) fn add(
         &mut self,
         me: PeerId,
         peer: PeerId,
         id: CheckpointId,
         digest: ReplicaDigest,
-    ) -> Vec<(PeerId, bool)> {
+    ) -> Vec<PeerId> {
         let position = self.0.iter().position(|(known, _)| *known == id).unwrap_or_else(|| {
             if self.0.len() >= KEPT {
                 self.0.pop_front();
@@ -36,7 +35,7 @@ impl DigestTable {
         let Some(own) = digests.get(&me) else { return Vec::new() };
         let new =
             digests.iter().filter(|(other, _)| **other != me && (peer == me || **other == peer));
-        new.map(|(other, theirs)| (*other, theirs.state != own.state)).collect()
+        new.filter(|(_, theirs)| theirs.state != own.state).map(|(other, _)| *other).collect()
     }
 
     pub(crate) fn get(&self, id: CheckpointId, peer: &PeerId) -> Option<ReplicaDigest> {

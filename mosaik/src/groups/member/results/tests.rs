@@ -73,10 +73,10 @@ fn divergent_peer_is_reported_once_in_either_order() {
     let [same, other] = ["same", "other"].map(digest);
     let mut table = DigestTable::default();
     assert_eq!(table.add(me, a, after(1), other), []);
-    assert_eq!(table.add(me, me, after(1), same), [(a, true)]);
-    assert_eq!(table.add(me, b, after(1), same), [(b, false)]);
+    assert_eq!(table.add(me, me, after(1), same), [a]);
+    assert_eq!(table.add(me, b, after(1), same), []);
     assert_eq!(table.add(me, b, after(2), other), []);
-    assert_eq!(table.add(me, me, after(2), other), [(b, false)]);
+    assert_eq!(table.add(me, me, after(2), other), []);
     for index in 3..100 {
         table.add(me, b, after(index), other);
     }
@@ -92,8 +92,8 @@ fn checkpoints_after_the_same_command_are_not_mixed_up() {
     // The peer is ahead.
     assert_eq!(table.add(me, a, id(2, 20), digest("second")), []);
     assert_eq!(table.add(me, a, id(1, 20), digest("third")), []);
-    assert_eq!(table.add(me, a, id(1, 10), digest("first")), [(a, false)]);
-    assert_eq!(table.add(me, me, id(2, 20), digest("second")), [(a, false)]);
+    assert_eq!(table.add(me, a, id(1, 10), digest("first")), []);
+    assert_eq!(table.add(me, me, id(2, 20), digest("second")), []);
 }
 
 #[test]

@@ -78,7 +78,6 @@ pub(crate) struct ServingStatus {
     /// The agreed format, unless it is the one that the client knows.
     pub(crate) format: Option<Bytes>,
     /// The types in which the member takes a [`ReadBatch`]; `None` if it takes none.
-    #[serde(deserialize_with = "crate::schema::or_default")]
     pub(crate) read_types: Option<ReadTypes>,
     /// The reason why the group has no state to serve yet.
     #[serde(deserialize_with = "crate::schema::or_default")]

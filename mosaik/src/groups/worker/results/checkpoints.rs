@@ -235,10 +235,10 @@ impl Checkpoints {
         id: CheckpointId,
         digest: ReplicaDigest,
     ) {
-        for (peer, differs) in self.digests.add(cx.core.local(), from, id, digest) {
-            if differs && id.is_of_load() {
+        for peer in self.digests.add(cx.core.local(), from, id, digest) {
+            if id.is_of_load() {
                 report_unsuitable_digest(cx.config(), cx.core.results());
-            } else if differs {
+            } else {
                 self.on_difference(cx, peer, id);
             }
         }

@@ -1,7 +1,6 @@
 //! A strict group of three that expects seven founders, and so needs four.
 
 use super::*;
-use crate::{schema, transport::decode_message};
 
 fn of_seven() -> Config {
     Config { expected_founders: Some(7), ..strict(3) }
@@ -83,13 +82,4 @@ fn a_removed_member_keeps_its_promise_until_it_has_rejoined() {
         assert_eq!(started(&[node.bonded(status), node.waits(ms(60_000))].concat()), None);
     }
     assert_eq!(started(&node.bonded(leading(0, incarnation(1)))), Some(false));
-}
-
-#[test]
-fn a_status_of_the_previous_release_lacks_only_the_last_field() {
-    let status = agreeing(leading(1, incarnation(1)));
-    let bytes = schema::encode(&status).unwrap();
-    let decode = |bytes: &[u8]| decode_message::<FormationStatus>(bytes).unwrap();
-    assert_eq!(decode(&bytes), status);
-    assert_eq!(decode(&bytes[..bytes.len() - 2]), leading(1, incarnation(1)));
 }
