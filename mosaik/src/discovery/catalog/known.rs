@@ -7,7 +7,7 @@ use crate::discovery::{
     beat::{Beat, Departure},
     credential::{Denial, Expiration, Ticket},
     entry::SignedPeerEntry,
-    version::PeerEntryVersion,
+    version::{PeerEntryVersion, span_micros},
 };
 
 /// The newest record, heartbeat and departure of one peer. A departure removes the records and
@@ -251,8 +251,7 @@ impl CatalogPeer {
     }
 
     pub(super) fn heartbeat_due_at(&self, rules: &Rules, size: usize) -> u64 {
-        let own = u64::try_from(rules.interval(size).as_micros()).unwrap_or(u64::MAX);
-        let interval = self.beat.as_ref().map_or(own, Beat::interval);
+        let interval = self.beat.as_ref().map_or(span_micros(rules.interval(size)), Beat::interval);
         self.heard_at.saturating_add(interval).saturating_add(interval / 2)
     }
 
