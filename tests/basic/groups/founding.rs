@@ -77,7 +77,8 @@ async fn nodes_that_only_join_are_no_founders(nodes: [Network; 7]) {
     }
     let members = joiners[3].members();
     assert!(members.voters.len() >= 3, "{members:?}");
-    assert!(members.voters.iter().chain(&members.learners).any(|it| *it == nodes[6].local().id()));
+    let joiner = nodes[6].local().id();
+    assert!(members.voters.contains(&joiner) || members.learners.contains(&joiner));
 }
 
 #[mosaik::network_test(sim, seed = 1)]
