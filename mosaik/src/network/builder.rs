@@ -59,7 +59,7 @@ impl NetworkBuilder {
     }
 
     /// Admits the members, clients and operators of a group or collection by these keys. Its original key
-    /// stays, and only names it. `group` is its name, or ten or more digits of its id.
+    /// stays, and only names it. `group` is its name, its type's, or ten or more digits of its id.
     pub fn with_rotated_keys(mut self, group: impl Into<String>, keys: RotatedKeys) -> Self {
         self.config.rotated_keys.insert(group.into(), keys);
         self

@@ -390,7 +390,8 @@ impl<M> GroupBuilder<'_, M> {
     }
 
     /// Never founds the group, and waits until it finds one. Use it on a node that is added or replaces
-    /// another: while all members are down, such nodes would otherwise found an empty copy.
+    /// another: while all members are down, such nodes would otherwise found an empty copy. A node that
+    /// [awaits a restore](crate::network::NetworkBuilder::await_restore) founds the group all the same.
     pub const fn join_only(mut self) -> Self {
         self.options.joins_only = true;
         self

@@ -93,8 +93,8 @@ impl<M: StateMachine> Client<M> {
         self.connection().core.online()
     }
 
-    /// Returns the reason why the client is not [online](Self::online). Call it after an error `Offline`,
-    /// which holds none.
+    /// Returns the reason why the client is not [online](Self::online). Call it after a command's error
+    /// `Offline`, which holds none. A failed query leaves it as it is.
     #[must_use]
     pub fn refusal(&self) -> Option<String> {
         self.connection().core.refusal(Access::Call)

@@ -225,8 +225,8 @@ impl GroupCaller {
         self.condition.borrow().serves(access)
     }
 
-    /// Returns the reason why an access is refused, as a sentence with the group's name. Errors,
-    /// readiness and reports all show this one.
+    /// Returns the reason why an access is refused, as a sentence with the group's name. The released
+    /// errors `Offline` have no field for it.
     pub(crate) fn refusal(&self, access: Access) -> Option<String> {
         let refusal = self.condition().check(access).err()?;
         let cause = match refusal {

@@ -122,7 +122,8 @@ impl<M: StateMachine> Group<M> {
     ///
     /// # Errors
     /// [`OperateError::Unsuitable`] if the group has a quorum, or this node has no log.
-    /// [`OperateError::Timeout`] if it is not online within 30 s, after which the request lapses.
+    /// [`OperateError::Timeout`] if it is not online within 30 s, after which the request lapses. A late
+    /// message of the lost leader ends the request sooner, with the same error; repeat it then.
     /// [`OperateError::GroupTerminated`] if the group has ended on this node, and
     /// [`OperateError::StorageFailed`] if the member waits for its disk.
     pub async fn recover(&self) -> Result<(), OperateError> {
