@@ -8,7 +8,7 @@ use mosaik::{
     collections::{CollectionConfig, Map, StoreId},
     groups::{Group, KeptResponses, OperateError, Storage},
     network::RotatedKeys,
-    testing::{DiskFaults, Faults, reconfigure},
+    testing::{DiskCondition, DiskFaults, Faults, reconfigure},
 };
 use mosaik_extended_tests::ledger::{Ledger, LedgerSettings};
 use mosaik_tests::{eventually, lone, node_log::NodeLog, private_dir, secs, unique_name, within};
@@ -325,4 +325,30 @@ async fn unreadable_record_of_a_rotation_keeps_a_writer_offline_until_it_is_dele
         within(secs(20), "the writer", map.when().online()).await;
         node.shutdown().await;
     }
+}
+
+#[mosaik::network_test(sim, disk, seed = 1, seeds = 4)]
+async fn recovery_outlasts_a_late_append_of_the_dead_leader(nodes: [Network; 3]) {
+    let members = join(&nodes).await;
+    let survivor = members.iter().position(|member| !member.is_leader()).unwrap();
+    nodes.set_disk(survivor, DiskCondition::Slow(secs(1)));
+    for payment in 0..20 {
+        leader(&members).once(payment).pay(payment).await.unwrap();
+        sleep(secs(1) / 4).await;
+    }
+    (0..3).filter(|node| *node != survivor).for_each(|node| nodes.crash(node));
+
+    // It is refused until the member has noticed the loss.
+    let recovered = loop {
+        match members[survivor].recover().await {
+            Err(OperateError::Unsuitable(..)) => sleep(secs(1) / 10).await,
+            outcome => break outcome,
+        }
+    };
+    recovered.unwrap();
+    assert_eq!(members[survivor].members().voters, [nodes[survivor].local().id()]);
+
+    nodes.set_disk(survivor, DiskCondition::Sound);
+    sleep(secs(5)).await;
+    members[survivor].once(20).pay(20).await.unwrap();
 }

@@ -15,7 +15,7 @@ use super::{
     incarnation::ActiveIncarnation,
     results::{needs_comparison, snapshot_at_stop},
     spec,
-    ticks::OPENING,
+    ticks::{OPENING, TICK},
 };
 use crate::{
     groups::{
@@ -119,16 +119,23 @@ impl Worker {
 
         let core = self.cx.core.clone();
         self.cx.core.tasks().spawn("groups.recover", async move {
-            let mut seen = core.conditions().subscribe();
+            // A follower that has lost its leader counts as online for another lease.
             let is_online = |seen: &MemberCondition| {
-                seen.serves(Access::Call) && !is_stranded(core.node().as_deref())
+                let Some(node) = core.node() else { return false };
+                let view = node.current_view();
+                seen.serves(Access::Call) && (view.role == Role::Leader || view.is_healthy)
             };
             let is_recovered = async {
-                seen.wait_for(is_online).await.ok()?;
-                // A late append from the dead leader also makes a member online, and withdraws the request.
+                core.conditions().subscribe().wait_for(is_online).await.ok()?;
                 let node = core.node()?;
-                (Some(node.incarnation()) != before || node.read_index().await.is_some())
-                    .then_some(())
+                // A late append from the dead leader also makes a member online, and withdraws the request.
+                while Some(node.incarnation()) == before
+                    && node.read_index().await.is_none()
+                    && core.operate(Operation::Recover).await.is_err()
+                {
+                    sleep(TICK).await;
+                }
+                Some(())
             };
             let recovered = timeout(RECOVERY, is_recovered).await.ok().flatten();
             let _ = done.send(recovered.ok_or(Error::Timeout));
@@ -432,15 +439,6 @@ impl Worker {
         self.exit = Some(WorkerExit::Left);
         departure.finish(is_known);
     }
-}
-
-/// Returns true if the member has no Raft node, or has lost its leader. A follower counts as online for
-/// another lease after that.
-fn is_stranded(node: Option<&RaftNode>) -> bool {
-    node.is_none_or(|node| {
-        let view = node.current_view();
-        view.role != Role::Leader && !view.is_healthy
-    })
 }
 
 /// Warns of a departure that loses the last copy of the state, or that ends before its time.
