@@ -66,7 +66,7 @@ pub use crate::{
     },
     streams::{
         consumer::report::ConsumerReport,
-        producer::report::{ProducerReport, SubscriptionReport},
+        producer::report::{BacklogReport, ProducerReport, SubscriptionReport},
     },
     transport::{AccessRecord, RotationReport},
 };

@@ -8,9 +8,9 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    CallerReport, ClientReport, ConsumerReport, Declaration, HandlerReport, MemberHealthReport,
-    MemberReport, OperationReport, OutboxReport, ProducerReport, RoleReport, ServicesReport,
-    SubscriptionReport, TypeReport,
+    BacklogReport, CallerReport, ClientReport, ConsumerReport, Declaration, HandlerReport,
+    MemberHealthReport, MemberReport, OperationReport, OutboxReport, ProducerReport, RoleReport,
+    ServicesReport, SubscriptionReport, TypeReport,
 };
 use crate::{
     discovery::MAX_ROLES,
@@ -18,7 +18,7 @@ use crate::{
         MemberRefusal, Quorum, ResultsReport, StateReport, Storage, TimeReport, UpgradeStatus,
         handles::report::ServiceDelay,
     },
-    id::{GroupId, PeerId},
+    id::{GroupId, PeerId, StreamId},
     pipelines::{MAX_REPORTED, PipelineReport, StageReport},
     schema,
     transport::{AccessRecord, RotationReport},
@@ -124,6 +124,25 @@ pub(super) struct ReportExtension {
     tcp_fallbacks: BTreeMap<PeerId, String>,
     #[serde(deserialize_with = "schema::or_default")]
     operations: BTreeMap<GroupId, OperationReport>,
+    #[serde(deserialize_with = "schema::or_default")]
+    backlogs: BTreeMap<StreamId, BacklogReport>,
+}
+
+/// Reads the values of a producer of the previous release, which sends them only as text.
+fn backlog_from_text(producer: &ProducerReport) -> BacklogReport {
+    let options = &producer.declaration.options;
+    let stalled = options.get("stalled").map_or("", String::as_str);
+    let stalled = BTreeSet::from_iter(stalled.split(", "));
+    let consumers = producer.subscriptions.iter().map(|subscription| subscription.consumer);
+    BacklogReport {
+        stalled: consumers
+            .filter(|peer| stalled.contains(&*peer.fmt_short().to_string()))
+            .collect(),
+        empty_share_groups: options
+            .get("empty_share_groups")
+            .and_then(|count| count.parse().ok())
+            .unwrap_or(0),
+    }
 }
 
 /// Reads the values of a member of the previous release, which sends them only as text.
@@ -190,6 +209,12 @@ impl ReportExtension {
                 .iter()
                 .map(|member| (member.declaration.id, member.operation.clone()))
                 .collect(),
+            backlogs: report
+                .producers
+                .iter()
+                .filter(|producer| producer.backlog != BacklogReport::default())
+                .map(|producer| (producer.declaration.id, producer.backlog.clone()))
+                .collect(),
             members: report.members.iter().filter_map(|member| member.health.clone()).collect(),
             handler_errors: report.handlers.iter().filter_map(|handler| handler.errors).collect(),
             upgrades: report.members.iter().filter_map(upgrade).collect(),
@@ -222,6 +247,10 @@ impl ReportExtension {
             member.operation = operation.unwrap_or_else(|| operation_from_text(member));
         }
 
+        for producer in &mut report.producers {
+            let backlog = self.backlogs.remove(&producer.declaration.id);
+            producer.backlog = backlog.unwrap_or_else(|| backlog_from_text(producer));
+        }
         for (handler, errors) in report.handlers.iter_mut().zip(self.handler_errors) {
             handler.errors = Some(errors);
         }

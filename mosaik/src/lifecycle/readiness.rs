@@ -7,7 +7,11 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-use crate::telemetry::{self, Metered, Sample};
+use crate::{
+    id::GroupId,
+    telemetry::{self, Metered, Sample},
+    util::fmt::ShortFmtExt,
+};
 
 /// The shortest start-up, in which a program opens its groups and finds its peers.
 const STARTUP: Duration = Duration::from_secs(1);
@@ -43,9 +47,24 @@ pub struct Readiness(watch::Sender<ReadinessState>);
 #[derive(Debug, Default)]
 struct ReadinessState {
     reasons: BTreeMap<u64, UnreadyReason>,
+    /// The title and the id of the group of each guard that has one.
+    groups: BTreeMap<u64, (String, GroupId)>,
     last_id: u64,
     was_ready: bool,
     has_opened_all: bool,
+}
+
+impl ReadinessState {
+    /// Returns the text of a guard's reason, with the id of its group if the node has another of that name.
+    fn text(&self, guard: u64, reason: &UnreadyReason) -> String {
+        let has_namesake = |(title, id): &&(String, GroupId)| {
+            self.groups.values().any(|(other_title, other)| other_title == title && other != id)
+        };
+        match self.groups.get(&guard).filter(has_namesake) {
+            Some((_, id)) => format!("{} (group {})", reason.text, id.short()),
+            None => reason.text.clone(),
+        }
+    }
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -81,7 +100,7 @@ impl Readiness {
         // Any other reason says more than that of the start-up.
         let is_shown = |id: u64| id != STARTING_ID || state.reasons.len() == 1;
         let shown = state.reasons.iter().filter(|(id, _)| is_shown(**id));
-        shown.map(|(_, reason)| reason.text.clone()).collect()
+        shown.map(|(id, reason)| state.text(*id, reason)).collect()
     }
 
     /// Waits until the node is ready. Cancel safe.
@@ -91,8 +110,8 @@ impl Readiness {
     pub async fn wait(&self) -> Result<(), NotReady> {
         let mut result = Ok(());
         self.wait_for(|state| {
-            result = match state.reasons.values().find(|reason| reason.is_final) {
-                Some(reason) => Err(NotReady(reason.text.clone())),
+            result = match state.reasons.iter().find(|(_, reason)| reason.is_final) {
+                Some((id, reason)) => Err(NotReady(state.text(*id, reason))),
                 None => Ok(()),
             };
             state.reasons.is_empty() || result.is_err()
@@ -124,6 +143,16 @@ impl Readiness {
             false
         });
         ReadinessGuard { readiness: self.clone(), id }
+    }
+
+    /// Like [`Readiness::guard`], for the reasons of one group.
+    pub(crate) fn guard_of(&self, title: &str, group: GroupId) -> ReadinessGuard {
+        let guard = self.guard();
+        self.0.send_if_modified(|state| {
+            state.groups.insert(guard.id, (title.to_owned(), group));
+            false
+        });
+        guard
     }
 
     pub(crate) fn was_ready(&self) -> bool {
@@ -246,5 +275,9 @@ impl ReadinessGuard {
 impl Drop for ReadinessGuard {
     fn drop(&mut self) {
         self.set(None);
+        self.readiness.0.send_if_modified(|state| {
+            state.groups.remove(&self.id);
+            false
+        });
     }
 }

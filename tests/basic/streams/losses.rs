@@ -110,13 +110,15 @@ async fn producer_reports_a_stalled_consumer_until_it_reads(nodes: [Network; 2])
     let mut consumer = nodes[1].streams().consumer::<u64>().in_group("workers").build();
     let stalled = async || {
         let report = nodes[1].inspector().describe(nodes[0].local().addr()).await.unwrap();
-        report.producers[0].declaration.options.get("stalled").cloned()
+        let producer = &report.producers[0];
+        (producer.backlog.stalled.clone(), producer.declaration.options.get("stalled").cloned())
     };
 
     while producer.send_timeout(1, secs(40)).await.is_ok() {}
-    assert_eq!(stalled().await, Some(nodes[1].local().id().fmt_short().to_string()));
+    let peer = nodes[1].local().id();
+    assert_eq!(stalled().await, (vec![peer], Some(peer.fmt_short().to_string())));
 
     consumer.recv().await.unwrap();
     sleep(secs(2)).await;
-    assert_eq!(stalled().await, None);
+    assert_eq!(stalled().await, (Vec::new(), None));
 }

@@ -66,7 +66,7 @@ impl GroupKeys {
             if group.is_collection { Some(name.as_str().into()) } else { self.from_variable };
         let keys: Vec<_> = self.from_files.iter().copied().chain(last).collect();
         if keys.is_empty() {
-            bail!("{name} needs its key: use --key-file or MOSAIK_GROUP_KEY");
+            bail!("{} needs its key: use --key-file or MOSAIK_GROUP_KEY", group.title);
         }
         Ok(keys)
     }
@@ -88,12 +88,19 @@ impl GroupKeys {
                         && !self.from_files.contains(&key)
                     {
                         self.out.note(format_args!("{} accepts only MOSAIK_GROUP_KEY, and no key file; if you have replaced that key, \
-                             its members lack --rotated-keys", select::name(&group.id, &group.name)));
+                             its members lack --rotated-keys", group.title));
                     }
                     return Ok(outcome?);
                 }
             }
         }
-        Err(InspectError::from(InspectRefusal::WrongKey).into())
+
+        let refusal = anyhow!(InspectError::from(InspectRefusal::WrongKey));
+        match &group.name {
+            Some(name) if *name != group.title => Err(refusal.context(format!(
+                "several groups are called {name}, and the key may be that of another"
+            ))),
+            _ => Err(refusal),
+        }
     }
 }

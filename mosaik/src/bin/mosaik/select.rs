@@ -1,6 +1,6 @@
 //! Turns the names and values of the command line into ids and values.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use anyhow::{Context, anyhow, bail, ensure};
 use futures::future::join_all;
@@ -104,19 +104,12 @@ pub async fn peer(observer: &Observer, wanted: &str) -> anyhow::Result<PeerId> {
 
 pub fn collection<'a>(overview: &'a Overview, wanted: &str) -> anyhow::Result<&'a GroupOverview> {
     let collections = overview.groups.iter().filter(|group| group.is_collection);
+    if let Some(group) = collections.clone().find(|group| group.title == wanted) {
+        return Ok(group);
+    }
+
     one("collection", wanted, collections, |group| (group.id.to_string(), group.name.clone()))
         .map_err(|error| mention_unreported(overview, error))
-}
-
-/// Renames the groups that share a name to `NAME@ID`, by which [`group`] finds them too.
-pub fn distinguish(groups: &mut [GroupOverview]) {
-    let mut counts = BTreeMap::<Option<String>, usize>::new();
-    for group in groups.iter() {
-        *counts.entry(group.name.clone()).or_default() += 1;
-    }
-    for group in groups.iter_mut().filter(|group| counts[&group.name] > 1) {
-        group.name = group.name.take().map(|name| format!("{name}@{}", group.id.short()));
-    }
 }
 
 /// Returns true if at least one group fits.
@@ -147,7 +140,7 @@ fn mention_unreported(overview: &Overview, error: anyhow::Error) -> anyhow::Erro
 
 /// Returns the name of a group's outbox or topic. `field` may be missing if it has only one.
 pub fn outbox<'a>(group: &'a GroupOverview, field: Option<&'a str>) -> anyhow::Result<&'a str> {
-    let name = name(&group.id, &group.name);
+    let name = &group.title;
     let outboxes = group.services.iter().flat_map(|services| &services.outboxes);
     let outboxes = Vec::from_iter(outboxes.map(|outbox| outbox.name.as_str()));
     match (field, &outboxes[..]) {
@@ -226,7 +219,7 @@ pub fn operated_member(
     group: &GroupOverview,
     wanted: Option<PeerId>,
 ) -> anyhow::Result<PeerId> {
-    let name = name(&group.id, &group.name);
+    let name = &group.title;
     let members =
         group.members.iter().filter(|member| wanted.is_none_or(|wanted| wanted == member.peer));
     let reports = members.filter_map(|member| Some((member, report(survey, &member.peer, group)?)));

@@ -13,9 +13,9 @@ export function shortId(id) {
 	return id.slice(0, 10);
 }
 
-/** @param {{id: string, name: string | null}} subject */
+/** @param {{id: string, name: string | null, title?: string}} subject */
 export function nameOf(subject) {
-	return subject.name || shortId(subject.id);
+	return subject.title || subject.name || shortId(subject.id);
 }
 
 /** @param {number | null} value */

@@ -18,7 +18,7 @@ import { compareText, nameOf, shortId } from "./format.js";
  * @typedef {{client_requests: number, keys: number, timers: [string, string | null][], outboxes: Outbox[]}} Services
  * @typedef {{build: string, is_confirmed: boolean, is_other_build: boolean, differs_at: number | null,
  *   loads: number, recomputed: [number, number] | null, is_closed: boolean, problem: string | null}} Results
- * @typedef {{id: string, name: string | null, kind: string, is_collection: boolean,
+ * @typedef {{id: string, name: string | null, title: string, kind: string, is_collection: boolean,
  *   leader: string | null, term: number, committed: number, is_online: boolean,
  *   members: Member[], reported_by: string | null, status: string,
  *   tolerated_failures: number | null, critical_domain: string | null,

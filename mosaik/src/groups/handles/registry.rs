@@ -541,7 +541,8 @@ impl Registry {
 
     fn start_client(&self, config: GroupConfig, key: Option<GroupKey>) -> ClientHandle {
         let tasks = self.node.tasks.for_group(&config.id).child();
-        let readiness = config.holds_readiness.then(|| self.node.readiness.guard());
+        let guard = || self.node.readiness.guard_of(&config.title.name, config.id);
+        let readiness = config.holds_readiness.then(guard);
         report_unreadable(&config);
         self.node.named.on_opened(&config);
 

@@ -118,7 +118,7 @@ impl MemberHealth {
     pub(crate) fn new(config: &GroupConfig, readiness: &Readiness, meters: Meters) -> Self {
         let health = Self {
             counts: config.holds_readiness,
-            guard: readiness.guard(),
+            guard: readiness.guard_of(&config.title.name, config.id),
             opened_at: Instant::now(),
             unready: ArcSwapOption::empty(),
             failure: OnceLock::new(),

@@ -47,7 +47,8 @@ impl MemberState {
             return;
         }
 
-        let (core, guard) = (self.clone(), self.health().readiness().guard());
+        let core = self.clone();
+        let guard = self.health().readiness().guard_of(&self.config().title.name, self.config().id);
         self.tasks().spawn("groups.staleness", async move {
             loop {
                 let limit = core.service::<MaxStaleness>().0.lock().unwrap_or(limit);

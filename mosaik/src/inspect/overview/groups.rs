@@ -13,6 +13,7 @@ use crate::{
     groups::{ResultsReport, types::majority::majority},
     id::{GroupId, PeerId},
     inspect::{MemberReport, ServicesReport, Survey},
+    util::fmt::ShortFmtExt,
 };
 
 /// One group or collection, as its leader sees it, or else its most advanced member.
@@ -23,6 +24,9 @@ pub struct GroupOverview {
     pub id: GroupId,
     /// Its intent, if a member has reported one.
     pub name: Option<String>,
+    /// The text that tells it from all other groups: its name, `NAME@ID` if another has that name too, or
+    /// its short id if it has none.
+    pub title: String,
     /// See [`MemberReport::kind`].
     pub kind: String,
     /// True for a collection or a replicated struct.
@@ -209,7 +213,19 @@ pub(super) fn groups(catalog: &Catalog, survey: &Survey) -> Vec<GroupOverview> {
 
     let overview =
         |(id, announcers)| (id, GroupReports::new(catalog, survey, announcers).group(id));
-    by_name(all.into_iter().map(overview).collect(), |group| &group.name)
+    let mut groups = by_name(all.into_iter().map(overview).collect(), |group| &group.name);
+
+    for namesakes in groups.chunk_by_mut(|a, b| a.name == b.name) {
+        let is_unique = namesakes.len() == 1;
+        for group in namesakes {
+            group.title = match &group.name {
+                Some(name) if is_unique => name.clone(),
+                Some(name) => format!("{name}@{}", group.id.short()),
+                None => group.id.short().to_string(),
+            };
+        }
+    }
+    groups
 }
 
 /// All that is known about one group.
@@ -398,6 +414,7 @@ impl<'a> GroupReports<'a> {
         GroupOverview {
             id,
             name: reports.find_map(|report| report.declaration.intent.clone()),
+            title: String::new(),
             kind: best.map_or("group", |report| &report.kind).to_owned(),
             is_collection: best.is_some_and(|report| !report.fields.is_empty()),
             leader: members

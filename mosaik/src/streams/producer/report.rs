@@ -20,6 +20,19 @@ pub struct ProducerReport {
     pub sent: u64,
     /// Its channels.
     pub subscriptions: Vec<SubscriptionReport>,
+    /// What its items wait for.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub backlog: BacklogReport,
+}
+
+/// What a producer's items wait for.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BacklogReport {
+    /// The nodes of the consumers that read nothing.
+    pub stalled: Vec<PeerId>,
+    /// The number of share groups without a member.
+    pub empty_share_groups: usize,
 }
 
 /// One channel, as its producer sees it.
@@ -43,6 +56,10 @@ impl ProducerReport {
     ) -> Self {
         let config = &producer.config;
         let types = producer.schema.clone().map(|schema| ("datum", schema));
+        let backlog = BacklogReport {
+            stalled: producer.stalled_consumers(),
+            empty_share_groups: producer.empty_groups(),
+        };
         let declaration = declarations
             .declare((config.stream_id, config.intent.as_deref()), config.entered_zone, types)
             .option("buffer_size", config.buffer_size)
@@ -54,10 +71,10 @@ impl ProducerReport {
             )
             .options("conditions", Some(config.require.len()).filter(|count| *count > 0))
             .options("tickets", config.ticket_validators.iter().map(|validator| validator.name()))
-            .options("stalled", producer.stalled_consumers().iter().map(PeerId::fmt_short))
+            .options("stalled", backlog.stalled.iter().map(PeerId::fmt_short))
             .options(
                 "empty_share_groups",
-                Some(producer.empty_groups()).filter(|count| *count > 0),
+                Some(backlog.empty_share_groups).filter(|count| *count > 0),
             );
 
         let subscriptions = producer.lags().into_iter().map(|(channel, lag)| SubscriptionReport {
@@ -72,6 +89,7 @@ impl ProducerReport {
             is_online: producer.when.is_online(),
             sent: producer.sent().saturating_sub(config.series.map_or(0, |(_, first)| first)),
             subscriptions: subscriptions.collect(),
+            backlog,
         }
     }
 }

@@ -125,7 +125,7 @@ pub async fn restore(observer: &Observer, args: &BackupArgs, out: &Output) -> an
     let mut unused = files.clone();
     for group in &groups {
         let Some(file) = file_of(group, &groups, &files) else {
-            let text = format!("{directory} has no backup that is clearly of {}", name(group));
+            let text = format!("{directory} has no backup that is clearly of {}", group.title);
             if run.awaits_restore(group) {
                 outcomes.push(Err(anyhow!("{text}, which waits for one; restore it by its id")));
             } else {
@@ -173,7 +173,7 @@ impl<'a> BackupRun<'a> {
             let Some(report) = select::report(&self.survey, &node, group) else { continue };
             if report.declaration.zone.is_some() {
                 self.out
-                    .note(format_args!("{} is left out: a trust zone has no backups", name(group)));
+                    .note(format_args!("{} is left out: a trust zone has no backups", group.title));
             } else {
                 groups.push(group);
             }
@@ -187,7 +187,7 @@ impl<'a> BackupRun<'a> {
     async fn confirm_freeze(&self, groups: &[(&GroupOverview, PathBuf)]) -> anyhow::Result<()> {
         for (group, path) in groups {
             self.keys.of(group)?;
-            ensure!(group.is_online, "{} has no quorum; nothing is frozen", name(group));
+            ensure!(group.is_online, "{} has no quorum; nothing is frozen", group.title);
             if is_standard(path) {
                 ensure!(!io::stdout().is_terminal(), "a backup is no text; redirect the output");
             } else {
@@ -196,12 +196,12 @@ impl<'a> BackupRun<'a> {
             }
         }
 
-        let names = list(groups.iter().map(|(group, _)| name(group)));
+        let names = list(groups.iter().map(|(group, _)| &group.title));
         self.out.confirm(format_args!("this stops all writes to {names}")).await
     }
 
     async fn freeze(&self, group: &GroupOverview) -> anyhow::Result<()> {
-        let name = name(group);
+        let name = &group.title;
         let member = select::operated_member(self.observer, &self.survey, group, None)?;
 
         let freeze = async |key| {
@@ -222,7 +222,7 @@ impl<'a> BackupRun<'a> {
         path: &Path,
         consistency: Consistency,
     ) -> anyhow::Result<Value> {
-        let name = name(group);
+        let name = &group.title;
         let saving = async {
             let member = select::operated_member(self.observer, &self.survey, group, self.node)?;
             ensure!(
@@ -237,7 +237,7 @@ impl<'a> BackupRun<'a> {
                 self.out.note(format_args!("this copy of {name} is unconfirmed, and may differ"));
             }
 
-            let progress = ProgressLine::new(&name, None, self.out);
+            let progress = ProgressLine::new(name, None, self.out);
             if is_standard(path) {
                 ensure!(!io::stdout().is_terminal(), "a backup is no text; redirect the output");
                 let mut stdout = tokio::io::stdout();
@@ -270,7 +270,7 @@ impl<'a> BackupRun<'a> {
 
         let file = path.to_string_lossy();
         Ok(json!({
-            "group": group.id, "name": name, "member": member,
+            "group": group.id, "name": self::name(group), "member": member,
             "index": index.0, "file": file, "bytes": bytes,
         }))
     }
@@ -294,7 +294,7 @@ impl<'a> BackupRun<'a> {
     }
 
     async fn load(&self, group: &GroupOverview, path: &Path) -> anyhow::Result<Value> {
-        let name = name(group);
+        let name = &group.title;
         let loading = async {
             let (mut reader, size): (Box<dyn AsyncRead + Unpin>, _) = if is_standard(path) {
                 (Box::new(tokio::io::stdin()), None)
@@ -329,7 +329,17 @@ impl<'a> BackupRun<'a> {
                 "it is offline; start its members, and wait until it is online"
             );
 
-            let progress = ProgressLine::new(&name, size, self.out);
+            if let Some(id) = id_in_name(path)
+                && id != group.id.short().to_string()
+            {
+                self.out.note(format_args!(
+                    "by its name, {} is a backup of the group {id}, which has another key or name than \
+                     {name}",
+                    path.display()
+                ));
+            }
+
+            let progress = ProgressLine::new(name, size, self.out);
             let restore = async |key| {
                 let key = GroupKey::new(key);
                 let show = |update| progress.show(update);
@@ -350,7 +360,7 @@ impl<'a> BackupRun<'a> {
                  NUMBER` with the highest one"
             ));
         }
-        Ok(json!({ "group": group.id, "name": name, "file": path.to_string_lossy() }))
+        Ok(json!({ "group": group.id, "name": self::name(group), "file": path.to_string_lossy() }))
     }
 
     fn awaits_restore(&self, group: &GroupOverview) -> bool {
@@ -415,6 +425,12 @@ fn stem(name: &str) -> String {
 /// Returns `NAME.ID.backup`.
 pub fn file_name(name: &str, id: &GroupId) -> String {
     format!("{}.{}{EXTENSION}", stem(name), id.short())
+}
+
+/// Returns the `ID` of a [`file_name`].
+fn id_in_name(path: &Path) -> Option<&str> {
+    let (_, id) = path.file_name()?.to_str()?.strip_suffix(EXTENSION)?.rsplit_once('.')?;
+    (id.len() == 10 && id.bytes().all(|digit| digit.is_ascii_hexdigit())).then_some(id)
 }
 
 /// Returns the file with a group's id. A group under a new key has another id, and gets the file

@@ -42,7 +42,7 @@ pub async fn list_all(observer: &Observer, out: &Output) -> anyhow::Result<()> {
 fn rows(observer: &Observer, group: &GroupOverview) -> Vec<Vec<Styled>> {
     let agreed = group.upgrade.as_ref().map(|upgrade| &upgrade.agreed);
     let mut about = vec![
-        Tone::Bold.of(select::name(&group.id, &group.name)),
+        Tone::Bold.of(&group.title),
         Styled::from(&group.kind),
         group.id.short().into(),
         status(group),
@@ -159,7 +159,7 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
     let group = keys.select(&overview, &args.group)?;
     keys.of(group)?;
 
-    let name = select::name(&group.id, &group.name);
+    let name = group.title.clone();
     let run = ChangeRun { observer, survey: &survey, group, name, keys: &keys, out };
     let (value, text) = match &change {
         StepDown(_) => run.step_down().await?,
@@ -372,7 +372,7 @@ fn risk_of_recovery(observer: &Observer, group: &GroupOverview) -> String {
     format!(
         "{} goes on without {}, and loses the writes that only they hold. If they still run, the \
         writes of one side are lost later",
-        select::name(&group.id, &group.name),
+        group.title,
         if missing.is_empty() { "its missing voters" } else { &missing },
     )
 }

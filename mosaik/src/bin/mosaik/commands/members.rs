@@ -35,7 +35,7 @@ pub async fn evict(
     keys: &GroupKeys,
     peer: PeerId,
 ) -> anyhow::Result<String> {
-    let name = select::name(&group.id, &group.name);
+    let name = &group.title;
     let title = observer.title(&peer);
 
     let evicting = async {
@@ -81,7 +81,7 @@ pub async fn remove(
     if groups.iter().any(|(_, member)| member.status != MemberStatus::Unreachable) {
         out.note(format_args!("{title} still runs, and joins again unless it is stopped"));
     }
-    let names = list(groups.iter().map(|(group, _)| select::name(&group.id, &group.name)));
+    let names = list(groups.iter().map(|(group, _)| &group.title));
     out.confirm(format_args!("this removes {title} from {names}, and gives up its copies")).await?;
 
     let mut evicted = Vec::new();
@@ -125,7 +125,7 @@ pub async fn may_stop(observer: &Observer, peer: &str, out: &Output) -> anyhow::
         let keeps_quorum = outcome.is_ok();
         let text = outcome.unwrap_or_else(|error| error.to_string());
         let verdict = if keeps_quorum { Tone::Good.of("yes") } else { Tone::Bad.of("no") };
-        rows.push(vec![Tone::Bold.of(&name), verdict, (&text).into()]);
+        rows.push(vec![Tone::Bold.of(&group.title), verdict, (&text).into()]);
         values.push(
             json!({ "group": group.id, "name": name, "keeps_quorum": keeps_quorum, "text": text }),
         );

@@ -44,12 +44,12 @@ pub async fn tap(
     observer: &Observer,
     survey: &Survey,
     group: &GroupOverview,
+    keys: GroupKeys,
     args: &OutboxArgs,
     count: u64,
     out: &Output,
 ) -> anyhow::Result<()> {
     let outbox = select::outbox(group, args.field.as_deref())?;
-    let keys = GroupKeys::read(observer, &args.keys, out)?;
     let mut tap = OutboxTap { observer, out, keys, outbox, position: args.after, left: count };
 
     let mut noted = None;

@@ -14,7 +14,6 @@ use crate::{
     doctor::{self, Finding, Severity},
     observer::{Observer, is_command},
     output::{Output, Styled, Tone},
-    select,
 };
 
 /// The exit code if all groups serve, but one lacks a member, a node is not ready, a role lacks nodes, or
@@ -54,7 +53,6 @@ pub async fn run(observer: &Observer, out: &Output) -> anyhow::Result<ExitCode> 
     let online = all.iter().filter(|group| group.status == GroupStatus::Online).count();
 
     let value = json!({ "status": verdict, "peers": overview.peers, "roles": overview.roles, "groups": all, "pipelines": overview.pipelines, "findings": findings });
-    select::distinguish(&mut all);
     out.either(&value, || {
         let nodes = overview.peers.len();
         let count = all.len();
@@ -99,7 +97,7 @@ fn row(observer: &Observer, group: &GroupOverview) -> Vec<Styled> {
     let is_up =
         |member: &&MemberOverview| member.role.votes() && member.status == MemberStatus::Online;
     vec![
-        Tone::Bold.of(select::name(&group.id, &group.name)),
+        Tone::Bold.of(&group.title),
         groups::status(group),
         group.leader.map_or("-".into(), |leader| observer.title(&leader)).into(),
         format!("{} of {}", group.members.iter().filter(is_up).count(), group.votes).into(),

@@ -22,6 +22,7 @@ use tokio::{
 use super::outbox;
 use crate::{
     args::OutboxArgs,
+    keys::GroupKeys,
     observer::Observer,
     output::{Output, Tone},
     select,
@@ -71,15 +72,15 @@ pub async fn run(
     });
 
     if options.outbox.field.is_some() || options.outbox.after.is_some() || stream.is_err() {
-        match select::group(&overview, name) {
-            Ok(group) if options.from.is_none() && !options.subscribe => {
-                return outbox::tap(observer, &survey, group, &options.outbox, left, out).await;
-            }
-            _ => ensure!(
-                stream.is_err(),
-                "--field and --after are for outboxes and topics, and {name} is a stream"
-            ),
+        if select::has_group(&overview, name) && options.from.is_none() && !options.subscribe {
+            let keys = GroupKeys::read(observer, &options.outbox.keys, out)?;
+            let group = keys.select(&overview, name)?;
+            return outbox::tap(observer, &survey, group, keys, &options.outbox, left, out).await;
         }
+        ensure!(
+            stream.is_err(),
+            "--field and --after are for outboxes and topics, and {name} is a stream"
+        );
     }
 
     let stream = stream?;

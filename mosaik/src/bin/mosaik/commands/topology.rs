@@ -143,7 +143,7 @@ fn node_edges(observer: &Observer, overview: &Overview) -> Vec<Edge> {
     }
 
     for group in &overview.groups {
-        let hub = hub(VertexKind::Group, &group.kind, &group.id, &group.name);
+        let hub = hub(VertexKind::Group, &group.kind, &group.id, &Some(group.title.clone()));
         for member in &group.members {
             let term =
                 (member.role == MemberRole::Leader).then(|| format!(", term {}", group.term));
@@ -188,7 +188,7 @@ fn pipeline_edges(observer: &Observer, overview: &Overview) -> BTreeSet<Edge> {
         });
         let group = report.group.as_ref().map(|(id, name)| {
             match overview.groups.iter().find(|group| group.id == *id) {
-                Some(group) => hub(VertexKind::Group, &group.kind, id, &group.name),
+                Some(group) => hub(VertexKind::Group, &group.kind, id, &Some(group.title.clone())),
                 None => hub(VertexKind::Group, "group", id, &Some(name.clone())),
             }
         });

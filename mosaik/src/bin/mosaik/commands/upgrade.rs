@@ -17,7 +17,7 @@ pub async fn run(
     keys: &GroupKeys,
     out: &Output,
 ) -> anyhow::Result<(Value, String)> {
-    let name = select::name(&group.id, &group.name);
+    let name = &group.title;
     let mut member = select::operated_member(observer, survey, group, None)?;
     let Some(upgrade) = &group.upgrade else {
         ensure!(!group.is_online, select::too_old(observer, &member));

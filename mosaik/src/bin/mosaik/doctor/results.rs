@@ -9,13 +9,13 @@ use mosaik::{
 };
 
 use super::{Finding, Severity};
-use crate::{observer::Observer, select};
+use crate::observer::Observer;
 
 const CHECK: &str = "results";
 
 /// Returns a problem only for a fault that a member reports: a rollout waits for `status` to succeed.
 pub fn check(observer: &Observer, group: &GroupOverview) -> Vec<Finding> {
-    let name = select::name(&group.id, &group.name);
+    let name = &group.title;
     let mut findings = Vec::new();
 
     for (problem, peers) in members_by(group, |report| report.problem.as_ref()) {
@@ -50,7 +50,7 @@ pub fn check(observer: &Observer, group: &GroupOverview) -> Vec<Finding> {
         });
     }
 
-    findings.extend(readers_of_other_builds(observer, group, &name));
+    findings.extend(readers_of_other_builds(observer, group, name));
     findings
 }
 

@@ -3,14 +3,13 @@
 use mosaik::inspect::GroupOverview;
 
 use super::Finding;
-use crate::select;
 
 const CHECK: &str = "services";
 
 pub fn check(groups: &[GroupOverview]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for group in groups {
-        let name = select::name(&group.id, &group.name);
+        let name = &group.title;
         for outbox in group.services.iter().flat_map(|services| &services.outboxes) {
             for (subscriber, lag) in outbox.lags.iter().filter(|(_, lag)| *lag > outbox.len) {
                 let text = format!(

@@ -7,7 +7,7 @@ use mosaik::{
     groups::{HoldReason, MemberRefusal, Quorum},
     inspect::{
         Declaration, GroupOverview, MemberOverview, MemberReport, MemberRole, MemberStatus,
-        Overview, Survey,
+        Overview, ProducerReport, Survey,
     },
     primitives::ShortFmtExt,
 };
@@ -101,15 +101,6 @@ fn group_name(names: &GroupNames, id: &UniqueId) -> String {
 }
 
 impl SettingsCheck<'_> {
-    /// Adds the group's id to a finding, if another group has its name.
-    fn about(&self, group: &GroupOverview, mut finding: Finding) -> Finding {
-        let is_namesake = |other: &GroupOverview| other.name == group.name && other.id != group.id;
-        if group.name.is_some() && self.overview.groups.iter().any(is_namesake) {
-            finding.text += &format!(" (group {})", group.id.short());
-        }
-        finding
-    }
-
     fn holders(&self, holders: &Holders) -> String {
         let each = holders
             .iter()
@@ -185,7 +176,7 @@ impl SettingsCheck<'_> {
 
         for (peer, report) in self.survey.reports() {
             for producer in &report.producers {
-                findings.extend(self.backlog(&peer, &producer.declaration));
+                findings.extend(self.backlog(&peer, producer));
             }
             for consumer in &report.consumers {
                 findings.extend(consumer.refusals.iter().take(1).map(|(producer, reason)| {
@@ -206,14 +197,16 @@ impl SettingsCheck<'_> {
     }
 
     /// Reports a producer whose items wait for a stalled consumer, or for a share group's next member.
-    fn backlog(&self, peer: &PeerId, producer: &Declaration) -> Option<Finding> {
-        let subject = format!("{} on {}", producer.name(), self.observer.title(peer));
-        if let Some(consumers) = producer.options.get("stalled") {
+    fn backlog(&self, peer: &PeerId, producer: &ProducerReport) -> Option<Finding> {
+        let subject = format!("{} on {}", producer.declaration.name(), self.observer.title(peer));
+        let backlog = &producer.backlog;
+        if !backlog.stalled.is_empty() {
+            let consumers = self.observer.titles(&backlog.stalled);
             let text = format!("{subject} waits for consumers that read nothing, on {consumers}");
             return Some(Finding::warning("streams", text, "find out what their code waits for"));
         }
 
-        producer.options.contains_key("empty_share_groups").then(|| {
+        (backlog.empty_share_groups > 0).then(|| {
             let text = format!("{subject} has a share group without a member");
             Finding::warning("streams", text, "start one before the producer gives its items up")
         })
@@ -271,16 +264,12 @@ impl SettingsCheck<'_> {
         let mut findings = self.compare_ids(CHECK, &declared, "key, kind and trust zone");
         findings.extend(types::unreadable(self.observer, CHECK, &declared));
 
-        let names: BTreeMap<_, _> = self
-            .overview
-            .groups
-            .iter()
-            .map(|group| (group.id, select::name(&group.id, &group.name)))
-            .collect();
+        let names: BTreeMap<_, _> =
+            self.overview.groups.iter().map(|group| (group.id, group.title.clone())).collect();
         findings.extend(self.differing_options(&names));
         findings.extend(self.split_groups(&names));
         for group in &self.overview.groups {
-            findings.extend(self.group(group).into_iter().map(|found| self.about(group, found)));
+            findings.extend(self.group(group));
         }
 
         for (peer, member) in self.members() {
@@ -381,7 +370,7 @@ impl SettingsCheck<'_> {
     /// Reports a group that has failed, refuses a member, has no quorum, or whose results differ.
     fn group(&self, group: &GroupOverview) -> Vec<Finding> {
         const CHECK: &str = "groups";
-        let name = select::name(&group.id, &group.name);
+        let name = &group.title;
         let mut findings = Vec::new();
         let with = |status| group.members.iter().filter(move |member| member.status == status);
         let reason = |peer| group.reasons.get(peer).map_or("", String::as_str);
@@ -428,10 +417,23 @@ impl SettingsCheck<'_> {
             && !has_failed
             && !group.is_closed()
         {
-            let text = format!("{name} accepts no commands; its nodes are {all}");
-            let advice = "start enough members for a quorum, and wait while they apply their logs; \
-                if they are gone for good, use `mosaik groups recover`. Nodes with another \
-                secret look the same, so check that they do not run";
+            // Scripts match the name before these words, so the id of a namesake follows them.
+            let text = match &group.name {
+                Some(shared) if shared != name => {
+                    format!("{shared} accepts no commands; the nodes of {name} are {all}")
+                }
+                _ => format!("{name} accepts no commands; its nodes are {all}"),
+            };
+            // Only a member that has a log can recover, and that lists its voters.
+            let advice = if group.votes > 0 {
+                "start enough members for a quorum, and wait while they apply their logs; if they are \
+                gone for good, use `mosaik groups recover`. Nodes with another secret look the same, \
+                so check that they do not run"
+            } else {
+                "none of them has a state; start the members that have one, and wait while they apply \
+                their logs. To found the group anew, start enough members without --join-only, and \
+                restore a backup if you have one"
+            };
             findings.push(Finding::problem(CHECK, text, advice));
         }
 
@@ -457,7 +459,7 @@ impl SettingsCheck<'_> {
 
     /// Warns of the members that an online group goes on without, unless their node's readiness shows it.
     fn offline_members(&self, group: &GroupOverview) -> Vec<Finding> {
-        let name = select::name(&group.id, &group.name);
+        let name = &group.title;
         let mut findings = Vec::new();
         for member in group.members.iter().filter(|member| member.status == MemberStatus::Offline) {
             let mut peers = self.overview.peers.iter();
@@ -478,7 +480,7 @@ impl SettingsCheck<'_> {
     fn upgrades(&self) -> impl Iterator<Item = Finding> {
         self.overview.groups.iter().filter_map(|group| {
             let upgrade = group.upgrade.as_ref().filter(|upgrade| !upgrade.holds.is_empty())?;
-            let name = select::name(&group.id, &group.name);
+            let name = &group.title;
             let holds = self.observer.holds(&upgrade.holds);
             let text = format!("{name} works in {}, and waits to switch: {holds}", upgrade.agreed);
 
@@ -510,8 +512,8 @@ impl SettingsCheck<'_> {
             (_, true) => return None,
         };
 
-        let name = select::name(&group.id, &group.name);
-        Some(self.about(group, Finding::warning("quorum", format_args!("{name} {text}"), advice)))
+        let name = &group.title;
+        Some(Finding::warning("quorum", format_args!("{name} {text}"), advice))
     }
 
     /// Warns of groups at risk, of nodes that are not ready, and of clients that are offline.
@@ -535,9 +537,12 @@ impl SettingsCheck<'_> {
         });
 
         let outages = self.survey.reports().flat_map(|(peer, report)| {
-            report.client_outages.values().map(move |reason| {
-                let text =
-                    format!("a client on {} is offline: {reason}", self.observer.title(&peer));
+            report.client_outages.iter().map(move |(group, reason)| {
+                let text = format!(
+                    "a client on {} is offline: {reason} (group {})",
+                    self.observer.title(&peer),
+                    group.short()
+                );
                 Finding::problem(
                     "clients",
                     text,
@@ -563,7 +568,7 @@ impl SettingsCheck<'_> {
 }
 
 fn critical_domain(observer: &Observer, group: &GroupOverview) -> Option<Finding> {
-    let name = select::name(&group.id, &group.name);
+    let name = &group.title;
     let text = format!(
         "{name} loses its quorum with the failure domain {}",
         group.critical_domain.as_ref()?

@@ -3,7 +3,7 @@
 use mosaik::inspect::GroupOverview;
 
 use super::Finding;
-use crate::{output::size, select};
+use crate::output::size;
 
 const CHECK: &str = "size";
 
@@ -11,7 +11,7 @@ pub fn check(groups: &[GroupOverview]) -> Vec<Finding> {
     let mut findings = Vec::new();
     for group in groups {
         let Some(state) = group.state else { continue };
-        let name = select::name(&group.id, &group.name);
+        let name = &group.title;
 
         if state.is_near_limit() {
             let text =
