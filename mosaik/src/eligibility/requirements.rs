@@ -11,7 +11,7 @@ use crate::{
         Discovery, PeerInfo,
         credential::{Denial, Expiration},
     },
-    system::tasks::panic_text,
+    system::panics::panic_text,
     tickets::{self, TicketValidator},
 };
 

@@ -56,7 +56,7 @@ pub struct CallerReport {
 #[derive(Clone, Debug)]
 pub(super) struct FunctionProfile {
     pub(super) schemas: fn() -> [(&'static str, Arc<Schema>); 3],
-    zone: Option<&'static ZoneLabel>,
+    pub(super) zone: Option<&'static ZoneLabel>,
     max_concurrent: Option<usize>,
 }
 

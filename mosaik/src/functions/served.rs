@@ -42,7 +42,10 @@ use crate::{
         self, EncodeError, Fingerprint, Schema, Sent,
         sealed::{self, ZoneLabel},
     },
-    system::tasks::{panic_text, timeout, timeout_at},
+    system::{
+        panics::{confidentially, panic_text},
+        tasks::{timeout, timeout_at},
+    },
     telemetry::{self, Metered, Sample},
     transport::{CloseReason, Exchange, MessageSender, RequestError},
     util::sync::Mutex,
@@ -401,7 +404,7 @@ impl ServedFunction {
     }
 
     fn log_panic(&self, panic: &(dyn Any + Send)) {
-        let panic = panic_text(panic);
+        let panic = confidentially(self.profile.zone.is_some(), || panic_text(panic));
         tracing::error!(function = %self.name, panic, "a function panicked");
     }
 

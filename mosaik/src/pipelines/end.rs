@@ -172,6 +172,10 @@ impl GroupEnd {
         }
     }
 
+    pub(super) fn is_in_zone(&self) -> bool {
+        self.caller.config().zone.is_some()
+    }
+
     pub(super) fn describe_wait(&self) -> String {
         let name = &self.caller.config().title.name;
         match (self.outage)().or_else(|| self.caller.refusal(Access::Write)) {

@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     schema::{self, sealed},
-    system::tasks::panic_text,
+    system::panics::{confidentially, panic_text},
 };
 
 /// The source of a pipeline, which takes items of type `In` and yields an `Out` for each.
@@ -68,7 +68,8 @@ impl<In: Clone + Serialize + Send + 'static, Out: Send + 'static> Pipeline<In, O
         let steps = AssertUnwindSafe((self.steps)(admitted.clone(), item)).catch_unwind();
         let work = async move {
             let outcome = steps.await.unwrap_or_else(|panic| {
-                Err(ItemFailure::SourcePanicked(panic_text(&*panic).into()))
+                let text = confidentially(admitted.source().is_in_zone(), || panic_text(&*panic));
+                Err(ItemFailure::SourcePanicked(text.into()))
             });
             if let Err(cause) = &outcome {
                 admitted.source().on_failure(&admitted, cause);

@@ -28,8 +28,13 @@ use super::{
     window::{ItemPosition, ItemProgress, Window},
 };
 use crate::{
-    functions::AttemptError, id::PeerId, lifecycle::WorkGuard, system::spans, telemetry::Reasons,
-    trace, util::sync::Mutex,
+    functions::AttemptError,
+    id::PeerId,
+    lifecycle::WorkGuard,
+    system::{panics::WITHHELD, spans},
+    telemetry::Reasons,
+    trace,
+    util::sync::Mutex,
 };
 
 /// The least time between two lines about retries, or about a stall.
@@ -115,6 +120,12 @@ impl Source {
         self.group.is_none() && stage + 1 == self.stages.len()
     }
 
+    /// Returns true if a step is in a trust zone. No text that may quote an item is logged then.
+    pub(super) fn is_in_zone(&self) -> bool {
+        self.stages.iter().any(|stage| stage.is_in_zone())
+            || self.group.as_ref().is_some_and(GroupEnd::is_in_zone)
+    }
+
     /// Returns the reason why no item can reach the group.
     pub(super) fn unusable(&self) -> Option<&'static str> {
         // Each group ends with its node.
@@ -157,6 +168,10 @@ impl Source {
             _ => ("retry", ""),
         };
         if self.should_log(kind, WARNING_INTERVAL) {
+            let error = match error {
+                AttemptError::Returned(_) if self.is_in_zone() => WITHHELD.into(),
+                error => error.to_string(),
+            };
             tracing::warn!(peer = %handler.fmt_short(), "pipeline {} retries an item at {stage}: {error}{advice}", self.name);
         }
     }
@@ -175,6 +190,12 @@ impl Source {
                 "may have been applied"
             } else {
                 "was not applied"
+            };
+            let cause = match cause {
+                ItemFailure::RetriesExhausted { stage, .. } if self.is_in_zone() => {
+                    &ItemFailure::RetriesExhausted { stage: stage.clone(), error: WITHHELD.into() }
+                }
+                cause => cause,
             };
             let failed = self.meter.failures.total();
             tracing::error!(item = %item.id(), failed, "pipeline {} has failed an item, which {outcome}: {cause}", self.name);

@@ -220,11 +220,18 @@ impl StageRunner {
         }
     }
 
+    pub(super) fn is_in_zone(&self) -> bool {
+        self.caller.is_in_zone()
+    }
+
     /// Describes what an item waits for here, whose last attempt may have had an error.
     pub(super) fn describe_wait(&self, error: Option<String>) -> String {
         let name = self.caller.name();
         match (self.handlers.lock().outage(), error) {
             (Some(outage), _) => format!("a handler of {name}: {outage}"),
+            (None, Some(_)) if self.is_in_zone() => {
+                format!("a retry of {name}: see the source's log, and the item's receipt")
+            }
             // Any peer can read a report.
             (None, Some(_)) if self.caller.is_confidential() => {
                 format!("a retry of {name}: the source's log has the error")

@@ -131,6 +131,7 @@ pub(super) fn block_on<T, Fut: Future<Output = Result<T, StartError>>>(
     run: impl FnOnce(ProgramSettings) -> Fut,
 ) -> Result<T, StartError> {
     logging::start(&settings.log);
+    crate::system::panics::install_hook();
     for warning in &settings.warnings {
         tracing::warn!("{warning}");
     }

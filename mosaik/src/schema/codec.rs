@@ -10,6 +10,7 @@ use super::{
     encode::encode_into,
     json::CURE,
 };
+use crate::system::panics::{WITHHELD, is_confidential};
 
 /// A value that could not be encoded. Nothing was sent.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -26,6 +27,19 @@ pub enum EncodeError {
     /// The value would not decode as itself. The text says what to change in the type.
     #[error("{0}")]
     Unreadable(String),
+}
+
+impl EncodeError {
+    /// Drops the text of an error that the user's code has returned, within a trust zone. One of the JSON
+    /// carrier names only the type, and has dropped the rest itself.
+    pub(crate) fn disclosed(self) -> Self {
+        match self {
+            Self::Unreadable(text) if is_confidential() && !text.ends_with(WITHHELD) => {
+                Self::Unreadable(WITHHELD.into())
+            }
+            error => error,
+        }
+    }
 }
 
 thread_local! {

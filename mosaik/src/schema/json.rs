@@ -43,7 +43,10 @@ use super::{
     codec::explained,
     reflect::{is_tracer, json_sample},
 };
-use crate::util::sync::Mutex;
+use crate::{
+    system::panics::{WITHHELD, is_confidential},
+    util::sync::Mutex,
+};
 
 /// The only field of [`JsonText`], by which schemas and layouts identify it.
 pub(super) const TEXT_FIELD: &str = "mosaik_json";
@@ -81,7 +84,7 @@ pub fn serialize<T: Serialize + ?Sized, S: Serializer>(
         |cause: &dyn Display| explained(format!("a `{name}` cannot be carried as JSON: {cause}"));
     let text = canonical_text(value);
     let loss = exact::take_loss();
-    let text = text.map_err(|error| refuse(&error))?;
+    let text = text.map_err(|error| refuse(if is_confidential() { &WITHHELD } else { &error }))?;
 
     match loss {
         Some(loss) if loss == JsonLoss::HiddenDigits || scope::is_state() => log_loss(name, loss),

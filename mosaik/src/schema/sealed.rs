@@ -17,7 +17,7 @@ use std::{
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser, ser::SerializeTupleStruct};
 
-use crate::{id::UniqueId, util::sync::Mutex};
+use crate::{id::UniqueId, system::panics::confidentially, util::sync::Mutex};
 
 /// The identity of a zone, shared by all its sealed values in this process. One label is leaked for
 /// each digest: zones are defined in the program, and there are few.
@@ -86,11 +86,11 @@ impl Drop for AudienceGuard {
     }
 }
 
-/// Encodes or decodes for peers: of this zone, or anybody.
+/// Encodes or decodes for peers: of this zone and [`confidentially`], or anybody.
 #[inline]
 pub(crate) fn within<R>(zone: Option<&'static ZoneLabel>, run: impl FnOnce() -> R) -> R {
     let _restore = AudienceGuard::enter(zone.map_or(Audience::Anybody, Audience::Zone));
-    run()
+    confidentially(zone.is_some(), run)
 }
 
 /// Returns true if this thread encodes and decodes outside any zone.
@@ -151,8 +151,9 @@ impl<T> Sealed<T> {
     }
 
     /// Computes with the content, and seals the result. The closure is trusted not to copy it elsewhere.
+    /// If it panics, the panic goes on without its text.
     pub fn map<U>(self, work: impl FnOnce(T) -> U) -> Sealed<U> {
-        Sealed { zone: self.zone, value: work(self.value) }
+        Sealed { zone: self.zone, value: confidentially(true, || work(self.value)) }
     }
 
     /// The same value, borrowed.
@@ -259,14 +260,9 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Sealed<T> {
             }
         };
 
-        match deserializer.deserialize_tuple_struct("Sealed", 1, SealedVisitor(PhantomData)) {
-            Ok(value) => Ok(Self { zone, value }),
-            // The error of a type often quotes the value, and errors are logged.
-            Err(_) if matches!(AUDIENCE.get(), Audience::Zone(_)) => {
-                Err(de::Error::custom("a sealed value does not fit its type"))
-            }
-            Err(error) => Err(error),
-        }
+        let value =
+            deserializer.deserialize_tuple_struct("Sealed", 1, SealedVisitor(PhantomData))?;
+        Ok(Self { zone, value })
     }
 }
 

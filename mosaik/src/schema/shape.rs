@@ -13,7 +13,7 @@ use super::{
     reflect::{rust_names, trace_layout},
     type_code::TypeCode,
 };
-use crate::id::UniqueId;
+use crate::{id::UniqueId, system::panics::is_confidential};
 
 /// Maximum structs and enums in a transmitted schema. A larger schema is not sent, and a receiver
 /// refuses it.
@@ -99,9 +99,9 @@ impl Schema {
         rust_names(*code).iter().any(|name| LOCKS.iter().any(|lock| name.contains(lock)))
     }
 
-    /// Returns true if a part of the type must stay in its trust zone, and so out of messages.
+    /// Returns true if a value of the type must stay in its trust zone, and so out of messages.
     pub(crate) fn is_sealed(&self) -> bool {
-        self.parts.types.iter().any(|ty| ty.name == "Sealed")
+        is_confidential() || self.parts.types.iter().any(|ty| ty.name == "Sealed")
     }
 
     /// Returns [`Layout::id`], which for most types needs no layout.

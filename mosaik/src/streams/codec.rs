@@ -1,6 +1,7 @@
 //! Encodes and decodes the items of one stream. The codec is chosen when the stream is named.
 
 use std::{
+    any::Any,
     borrow::Cow,
     error::Error,
     fmt,
@@ -14,10 +15,10 @@ use crate::{
     discovery::Description,
     id::StreamId,
     schema::{
-        self, Datum, Payload, Schema, checked_schema_of,
+        self, Datum, DecodeError, EncodeError, Payload, Schema, checked_schema_of,
         sealed::{self, ZoneLabel},
     },
-    system::tasks::panic_text,
+    system::panics::{WITHHELD, is_confidential, panic_text},
 };
 
 /// A failure to encode or decode an item. Cheap to clone; compared by its text.
@@ -30,7 +31,17 @@ impl CodecError {
         Self(Arc::new(error))
     }
 
-    /// The type's own error.
+    /// Like [`CodecError::new`], for the error of a [`Datum`]. That of a hand-written one may hold any text.
+    fn disclosed(error: impl Error + Send + Sync + 'static) -> Self {
+        let any: &dyn Any = &error;
+        match any.downcast_ref::<DecodeError>() {
+            Some(error) => Self::new(error.clone().disclosed()),
+            None if is_confidential() && !any.is::<EncodeError>() => Self::new(WithheldError),
+            None => Self::new(error),
+        }
+    }
+
+    /// The type's own error, except in a [trust zone](crate::guide::zones#panics-and-errors).
     #[must_use]
     pub fn get_ref(&self) -> &(dyn Error + Send + Sync + 'static) {
         &*self.0
@@ -56,6 +67,11 @@ impl PartialEq for CodecError {
 }
 
 impl Eq for CodecError {}
+
+/// The type's own error within a trust zone.
+#[derive(Debug, thiserror::Error)]
+#[error("the type refused the item {WITHHELD}")]
+struct WithheldError;
 
 /// The type's own code panicked while it read an item.
 #[derive(Debug, thiserror::Error)]
@@ -90,8 +106,8 @@ pub(super) fn name_of<D: Datum>(id: Option<StreamId>) -> (StreamId, Arc<str>) {
 impl<D: Datum> Codec<D> {
     pub(super) fn of_datum() -> Self {
         Self {
-            encode: |item, buf| item.encode_into(buf).map_err(CodecError::new),
-            decode: |bytes| guarded(|| D::decode(bytes).map_err(CodecError::new)),
+            encode: |item, buf| item.encode_into(buf).map_err(CodecError::disclosed),
+            decode: |bytes| guarded(|| D::decode(bytes).map_err(CodecError::disclosed)),
             zone: None,
             schema: D::schema,
             intent: D::intent,

@@ -1,11 +1,12 @@
-//! A node's access to its machine: time, randomness, tasks, the disk, files, text and HTTP
-//! sockets. Tests replace the first four.
+//! A node's access to its machine: time, randomness, tasks, the disk, files, panics, text and
+//! HTTP sockets. Tests replace the first four.
 
 pub(crate) mod clock;
 pub(crate) mod disk;
 pub(crate) mod files;
 #[cfg(any(feature = "console", feature = "prometheus"))]
 pub(crate) mod http;
+pub(crate) mod panics;
 pub(crate) mod random;
 pub(crate) mod spans;
 pub(crate) mod tasks;

@@ -22,7 +22,10 @@ use tracing::Instrument;
 
 use crate::{
     id::{GroupId, NetworkId, PeerId, StreamId},
-    system::spans::{self, SpanIds},
+    system::{
+        panics::{confidential_future, confidentially, panic_text},
+        spans::{self, SpanIds},
+    },
 };
 
 /// The tasks of one owner: they end when it is cancelled, and can be waited for.
@@ -43,6 +46,8 @@ pub(crate) struct Tasks {
     runtime: Option<Handle>,
     /// The fields of the tasks' spans.
     ids: SpanIds,
+    /// True if they run [`confidentially`].
+    is_in_zone: bool,
 }
 
 impl Tasks {
@@ -50,7 +55,8 @@ impl Tasks {
     pub(crate) fn new() -> Self {
         let token = CancellationToken::new();
         let tracker = TaskTracker::new();
-        Self { token, tracker, runtime: Handle::try_current().ok(), ids: SpanIds::default() }
+        let runtime = Handle::try_current().ok();
+        Self { token, tracker, runtime, ids: SpanIds::default(), is_in_zone: false }
     }
 
     /// Like [`Tasks::new`], for tasks whose spans name their node.
@@ -73,6 +79,11 @@ impl Tasks {
         Self { ids: self.ids.with_group(group), ..self.clone() }
     }
 
+    /// Returns the same set; work that is started through it runs [`confidentially`].
+    pub(crate) fn in_zone(self, is_in_zone: bool) -> Self {
+        Self { is_in_zone, ..self }
+    }
+
     pub(crate) fn ids(&self) -> &SpanIds {
         &self.ids
     }
@@ -81,7 +92,7 @@ impl Tasks {
     pub(crate) fn child(&self) -> Self {
         let tracker = self.tracker.clone();
         let runtime = self.runtime.clone();
-        Self { token: self.token.child_token(), tracker, runtime, ids: self.ids }
+        Self { token: self.token.child_token(), tracker, runtime, ..*self }
     }
 
     /// Runs `future` until it ends or the owner is cancelled, whichever comes first. `name` is
@@ -109,7 +120,7 @@ impl Tasks {
     fn begin_boxed(&self, name: &'static str, mut future: BoxFuture<'static, ()>) {
         // A no-op waker is enough: the spawned task polls again with its own.
         let poll = || future.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-        match catch_unwind(AssertUnwindSafe(poll)) {
+        match catch_unwind(AssertUnwindSafe(|| confidentially(self.is_in_zone, poll))) {
             Ok(Poll::Pending) => self.spawn_boxed(name, future),
             polled => report(name, polled.map(drop)),
         }
@@ -126,6 +137,7 @@ impl Tasks {
 
     fn spawn_tracked(&self, name: &'static str, future: BoxFuture<'static, ()>) {
         let span = spans::task(name, &self.ids);
+        let future = confidential_future(self.is_in_zone, future);
         let task = async move {
             report(name, AssertUnwindSafe(future).catch_unwind().await);
         };
@@ -162,6 +174,8 @@ impl Tasks {
         name: &'static str,
         work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>,
     ) -> Option<Box<dyn Any + Send>> {
+        let is_in_zone = self.is_in_zone;
+        let work = move || confidentially(is_in_zone, work);
         let running = match &self.runtime {
             Some(runtime) => self.tracker.spawn_blocking_on(work, runtime),
             None => self.tracker.spawn_blocking(work),
@@ -257,20 +271,6 @@ fn report(task: &'static str, outcome: Result<(), Box<dyn Any + Send>>) {
     if let Err(panic) = outcome {
         tracing::error!(task, panic = panic_text(&*panic), "a task panicked");
     }
-}
-
-/// Returns the message of a panic payload.
-pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> &str {
-    panic
-        .downcast_ref::<&'static str>()
-        .copied()
-        .or_else(|| panic.downcast_ref::<String>().map(String::as_str))
-        .unwrap_or("(no message)")
-}
-
-/// Runs user code, and returns the panic message as the error if it panics.
-pub(crate) fn guarded<T>(run: impl FnOnce() -> T) -> Result<T, String> {
-    catch_unwind(AssertUnwindSafe(run)).map_err(|panic| panic_text(&*panic).to_owned())
 }
 
 #[cfg(test)]

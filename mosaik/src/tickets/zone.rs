@@ -17,6 +17,7 @@ use crate::{
         Datum,
         sealed::{Sealed, ZoneLabel},
     },
+    system::panics,
     telemetry::{self, Metered, Sample},
     util::sync::Mutex,
 };
@@ -110,7 +111,10 @@ impl TrustZone {
     }
 
     pub(crate) fn label(&self) -> &'static ZoneLabel {
-        self.label.get_or_init(|| ZoneLabel::of(&self.name, self.digest()))
+        self.label.get_or_init(|| {
+            panics::on_zone();
+            ZoneLabel::of(&self.name, self.digest())
+        })
     }
 
     /// Returns one validator for each requirement.
@@ -243,6 +247,12 @@ impl Zones {
     #[must_use]
     pub fn get(&self, name: &str) -> Option<TrustZone> {
         self.0.lock().by_name.get(name).cloned()
+    }
+
+    /// Returns true if the node has neither defined nor used a zone.
+    #[cfg(feature = "axum")]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.lock().labels.is_empty()
     }
 
     /// Counts what is declassified, for as long as the node holds the zones.

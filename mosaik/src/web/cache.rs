@@ -13,7 +13,7 @@ use crate::{
     groups::{
         Offset, OutboxError, OutboxHandle, StateMachineMessage, services::outbox::OutboxItem,
     },
-    system::tasks::guarded,
+    system::panics::{WITHHELD, guarded},
 };
 
 /// The size of the latest events that a feed keeps. A stream that is further behind reads from the group.
@@ -297,7 +297,9 @@ impl<T: StateMachineMessage> EventCache<T> {
         }
 
         if let Some((offset, reason)) = failure {
-            let name = &self.outbox.core().config().title.name;
+            let config = self.outbox.core().config();
+            let name = &config.title.name;
+            let reason = if config.zone.is_some() { WITHHELD } else { &reason };
             tracing::warn!(%offset, reason, "an item of {name} cannot be sent as an event; browsers get a `reset`");
         }
         Ok(page)

@@ -16,6 +16,7 @@ use crate::{
         CommandError, OnceError, OutboxError, QueryError, ReaderError, RequestRefusal, StateMachine,
     },
     pipelines::{ItemError, ItemFailure, SubmitError},
+    system::panics::{WITHHELD, has_zone},
     transport::CloseReason,
 };
 
@@ -189,11 +190,16 @@ pub(super) fn unserializable(cause: impl fmt::Display) -> Problem {
     Problem::new(DEFECT.0, DEFECT.1).with_cause(format_args!("the result is no JSON: {cause}"))
 }
 
+/// `quoting` matches the errors that hold a function's own error, which may quote a value of a trust zone.
 macro_rules! responses {
-    ($([$($generics:tt)*] $error:ty => $classify:ident,)*) => {$(
+    ($([$($generics:tt)*] $error:ty => $classify:ident $(quoting $quotes:pat)?,)*) => {$(
         impl<$($generics)*> From<$error> for Problem {
             fn from(error: $error) -> Self {
                 let (status, detail) = $classify(&error);
+                $(if has_zone() && matches!(error, $quotes) {
+                    let cause = format_args!("a function has failed {WITHHELD}");
+                    return Self::new(status, detail).with_cause(cause);
+                })?
                 Self::new(status, detail).with_cause(error)
             }
         }
@@ -214,7 +220,9 @@ responses! {
     [] TxError => of_transaction,
     [] LockError => of_lock,
     [] OutboxError => of_outbox,
-    [E: fmt::Debug] CallError<E> => of_call,
+    [E: fmt::Debug] CallError<E> => of_call quoting CallError::Application(_),
     [T] SubmitError<T> => of_submit,
-    [T] ItemError<T> => of_item,
+    [T] ItemError<T> => of_item quoting
+        ItemError::Failed { cause: ItemFailure::RetriesExhausted { .. }, .. }
+        | ItemError::Unknown { cause: ItemFailure::RetriesExhausted { .. }, .. },
 }

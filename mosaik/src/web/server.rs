@@ -87,7 +87,7 @@ fn serve_at_most(
     limit: usize,
 ) -> impl Future<Output = ()> + Send + 'static + use<> {
     let drain = network.drain_guard();
-    let tasks = network.tasks().clone();
+    let tasks = network.tasks().clone().in_zone(!network.zones().is_empty());
     async move {
         if let Ok(address) = listener.local_addr() {
             tracing::info!("HTTP is served at http://{address}");

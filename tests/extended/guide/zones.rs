@@ -32,3 +32,17 @@ async fn runs(network: Network, there: Network) -> anyhow::Result<()> {
     assert_eq!(last_digits.declassify("printed on the receipt"), "1234");
     Ok(())
 }
+
+/// A hook holds for a whole process, so this test runs itself in another.
+#[test]
+fn own_hook_prints_only_the_place_of_a_panic() {
+    if std::env::var_os("GUIDE_SETS_HOOK").is_some() {
+        std::panic::set_hook(Box::new(|panic| eprintln!("panicked at {:?}", panic.location())));
+        panic!("a bid of 4711");
+    }
+
+    let mut child = std::process::Command::new(std::env::current_exe().unwrap());
+    child.args(["own_hook_prints_only_the_place", "--nocapture"]).env("GUIDE_SETS_HOOK", "1");
+    let errors = String::from_utf8(child.output().unwrap().stderr).unwrap();
+    assert!(errors.contains("zones.rs") && !errors.contains("a bid of"), "{errors}");
+}

@@ -2,6 +2,7 @@
 
 mod functions;
 mod groups;
+mod panics;
 mod streams;
 
 use mosaik::{

@@ -15,7 +15,7 @@ use super::{
 use crate::{
     collections::types::{command::Command, version::Version},
     groups::{Kind, OnceKey},
-    schema::{EncodeError, Sent, check_sent},
+    schema::{EncodeError, Sent},
 };
 
 /// A command, and the number of its field.
@@ -30,7 +30,7 @@ impl Store {
         part: fn(&C) -> Part<'_>,
     ) -> Writing<Version, C> {
         let encoded = self.encode_part(part(&command));
-        let checked = check_sent(&command).and(encoded);
+        let checked = self.check_sent(&command).and(encoded);
         self.write(command, checked, None)
     }
 
@@ -81,7 +81,8 @@ impl Store {
         steps: Result<Vec<RecordedStep>, EncodeError>,
         key: Option<&OnceKey>,
     ) -> Writing<Version, Vec<C>> {
-        let encoded = self.encode_steps(commands.iter().try_for_each(check_sent).and(steps));
+        let checked = commands.iter().try_for_each(|command| self.check_sent(command));
+        let encoded = self.encode_steps(checked.and(steps));
 
         // An empty list creates no log entry and yields the current version.
         if commands.is_empty() {

@@ -27,7 +27,7 @@ use crate::{
     groups::Index,
     id::PeerId,
     schema::DecodeError,
-    system::tasks::panic_text,
+    system::panics::panic_text,
 };
 
 /// A field's state, of whatever kind.

@@ -1,10 +1,7 @@
 //! The state machine behind all collections: fields, each with a state of its kind, changed by
 //! commands that name their field.
 
-use std::{
-    panic::{AssertUnwindSafe, catch_unwind},
-    sync::{Arc, OnceLock},
-};
+use std::sync::{Arc, OnceLock};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::de::Error as _;
@@ -40,7 +37,7 @@ use crate::{
         DecodeError, EncodeError,
         sealed::{self, ZoneLabel},
     },
-    system::tasks::{Tasks, panic_text},
+    system::{panics::guarded, tasks::Tasks},
     util::{hasher::BackgroundHasher, rope::RopeBuilder},
 };
 
@@ -467,11 +464,6 @@ fn restate(root: &Root, owner: Option<PeerId>) -> Vec<Bytes> {
         in_batches(|out| field.restate(owner, out), add_command);
     }
     commands
-}
-
-/// Runs user code (decoding, comparing) and returns the message if it panics.
-pub(super) fn guarded<T>(run: impl FnOnce() -> T) -> Result<T, String> {
-    catch_unwind(AssertUnwindSafe(run)).map_err(|panic| panic_text(&*panic).to_owned())
 }
 
 #[cfg(test)]

@@ -22,7 +22,7 @@ use crate::{
         services::clients::{ClientHandle, flush},
     },
     id::GroupId,
-    schema::sealed,
+    schema::{EncodeError, Sent, check_sent, sealed},
     util::sync::Mutex,
 };
 
@@ -145,6 +145,11 @@ impl Store {
     /// Runs `run` in the group's trust zone, to encode for or decode from other members.
     pub(crate) fn within_zone<R>(&self, run: impl FnOnce() -> R) -> R {
         sealed::within(self.core.config().zone, run)
+    }
+
+    /// Like [`check_sent`], whose error may quote the value unless it runs in the zone.
+    pub(crate) fn check_sent<T: Sent>(&self, value: &T) -> Result<(), EncodeError> {
+        self.within_zone(|| check_sent(value))
     }
 
     pub(crate) fn id(&self) -> &GroupId {

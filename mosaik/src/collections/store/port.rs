@@ -30,7 +30,7 @@ use crate::{
         member::caller::StartedCall,
         services::clients::{ReadOptions, WeakReads, read_collection},
     },
-    schema::{EncodeError, check_sent},
+    schema::EncodeError,
 };
 
 /// Encodes a command for this field number. `put` appends the body.
@@ -144,7 +144,7 @@ impl<K: CollectionKind> Port<K> {
     /// Submits a command now. The future resolves once it is applied on this node. An error returns
     /// `value` to the caller.
     pub(crate) fn write<T: Value>(&self, value: T, command: EncodedWrite) -> Writing<Version, T> {
-        let checked = check_sent(&value).and(command);
+        let checked = self.store.check_sent(&value).and(command);
         self.store.write(value, checked, self.key())
     }
 
@@ -159,7 +159,7 @@ impl<K: CollectionKind> Port<K> {
         value: T,
         command: EncodedWrite,
     ) -> Writing<(Version, A), T> {
-        let checked = check_sent(&value).and(command);
+        let checked = self.store.check_sent(&value).and(command);
         self.store.call(
             value,
             checked,
@@ -182,7 +182,7 @@ impl<K: CollectionKind> Port<K> {
         command: EncodedWrite,
         unchanged: fn(T) -> Error<T>,
     ) -> Writing<Version, T> {
-        let checked = check_sent(&value).and(command);
+        let checked = self.store.check_sent(&value).and(command);
         self.store.call(
             value,
             checked,

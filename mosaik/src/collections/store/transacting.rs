@@ -15,7 +15,7 @@ use super::{
     transaction::{self, DIGEST, DONE, RecordedStep},
     tx::{Abort, Trial, TxCore, TxError},
 };
-use crate::groups::Reply;
+use crate::{groups::Reply, system::panics::confidentially};
 
 /// A transaction of a replicated struct: a future of what its closure returns.
 ///
@@ -185,7 +185,8 @@ impl<R, F: Fn(&TxCore) -> Result<R, Abort>> Transaction<R, F> {
         ready!(self.attempts.position.poll_ready(cx));
 
         let tx = self.attempts.store.begin_trial();
-        let result = (self.run)(&tx);
+        let is_in_zone = self.attempts.store.member().config().zone.is_some();
+        let result = confidentially(is_in_zone, || (self.run)(&tx));
 
         let submitted = ready!(self.attempts.poll_submit(tx, result.is_ok(), has_waited, cx));
         Poll::Ready(match submitted {

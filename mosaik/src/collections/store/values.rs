@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use super::{
     encoding::{EncodingPart, EncodingParts, KindEncoding},
-    machine::guarded,
     spec::FieldSpec,
     transaction::take_step,
     wire::{TRANSACTION, take_field_state},
@@ -13,6 +12,7 @@ use crate::{
     collections::types::wire::{CommandReader, Malformed},
     groups::replica::format::ValueCheck,
     schema::{DynamicValue, Schema},
+    system::panics::guarded,
     util::fmt::shown,
 };
 

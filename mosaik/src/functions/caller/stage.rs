@@ -181,7 +181,11 @@ impl StageCaller {
 
     /// Returns true if not every peer may see the function's errors.
     pub(crate) fn is_confidential(&self) -> bool {
-        self.core.is_restricted || self.core.zone.is_some()
+        self.core.is_restricted || self.is_in_zone()
+    }
+
+    pub(crate) fn is_in_zone(&self) -> bool {
+        self.core.zone.is_some()
     }
 
     pub(crate) fn encode<Req: Sent>(&self, request: &Req) -> Result<Bytes, CallError<()>> {

@@ -181,7 +181,7 @@ fn read_checked<M: StateMachine, R>(
         return Err(ReaderError::Differs);
     }
 
-    Ok(member.published().read(|state, _| read(state)))
+    Ok(member.read(|state, _| read(state)))
 }
 
 impl<M: StateMachine> QueryLink for GroupReader<M> {

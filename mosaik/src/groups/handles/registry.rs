@@ -410,7 +410,7 @@ impl Registry {
         is_member: bool,
     ) -> (Arc<AnyHandle>, Weak<MemberState>) {
         let leave = self.leaving.child_token();
-        let tasks = self.node.tasks.for_group(&config.id);
+        let tasks = self.node.tasks.for_group(&config.id).in_zone(config.zone.is_some());
         let (writer, operations) = self.new_member(config, tasks.child());
         let core = writer.member().clone();
 
@@ -540,7 +540,7 @@ impl Registry {
     }
 
     fn start_client(&self, config: GroupConfig, key: Option<GroupKey>) -> ClientHandle {
-        let tasks = self.node.tasks.for_group(&config.id).child();
+        let tasks = self.node.tasks.for_group(&config.id).in_zone(config.zone.is_some()).child();
         let guard = || self.node.readiness.guard_of(&config.title.name, config.id);
         let readiness = config.holds_readiness.then(guard);
         report_unreadable(&config);

@@ -26,7 +26,7 @@ use crate::{
     },
     id::Digest,
     schema::{self, evolution::Fidelity, sealed},
-    system::tasks::guarded,
+    system::panics::guarded,
     util::{backoff::Backoff, sync::Mutex},
 };
 

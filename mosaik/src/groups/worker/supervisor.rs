@@ -32,7 +32,7 @@ use crate::{
         storage::DiskStore,
         types::ids::MemberId,
     },
-    system::{clock::Clock, random::Random, tasks::panic_text},
+    system::{clock::Clock, panics::panic_text, random::Random},
     telemetry::Meters,
     util::backoff::Backoff,
 };

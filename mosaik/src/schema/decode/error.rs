@@ -4,7 +4,10 @@ use std::fmt::{self, Display, Write};
 
 use serde::de;
 
-use crate::schema::json::CURE;
+use crate::{
+    schema::json::CURE,
+    system::panics::{WITHHELD, is_confidential},
+};
 
 /// Maximum length of a type's own error message, in bytes. Longer ones are truncated.
 const MAX_COMPLAINT: usize = 256;
@@ -65,7 +68,7 @@ pub enum DecodeError {
     },
 
     /// The type's own `Deserialize` rejected its input, for example a name in a string. Holds the
-    /// first 256 bytes of its error message.
+    /// first 256 bytes of its error message, except in a [trust zone](crate::guide::zones#panics-and-errors).
     #[error("{0}")]
     Refused(Box<str>),
 }
@@ -76,7 +79,19 @@ impl de::Error for DecodeError {
         let mut text = TruncatingWriter(String::new());
         // An error means that the limit was reached: what fits is kept.
         let _ = write!(text, "{complaint}");
-        Self::Refused(text.0.into())
+        Self::Refused(text.0.into()).disclosed()
+    }
+}
+
+impl DecodeError {
+    /// Drops the type's own text within a trust zone.
+    pub(crate) fn disclosed(self) -> Self {
+        match self {
+            Self::Refused(_) if is_confidential() => {
+                Self::Refused(format!("a value does not fit its type {WITHHELD}").into())
+            }
+            error => error,
+        }
     }
 }
 

@@ -98,7 +98,7 @@ impl From<ConvertError> for DecodeError {
     fn from(error: ConvertError) -> Self {
         match error {
             ConvertError::Malformed(error) => error,
-            exceeds => serde::de::Error::custom(exceeds),
+            exceeds => Self::Refused(exceeds.to_string().into()),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! A program as somebody writes it in the first hour with mosaik, with a type that has changed since: for
 //! tests of what its log says.
 
-use mosaik::{Network, collections::Map, futures::StreamExt};
+use mosaik::{Network, collections::Map, futures::StreamExt, tickets::TrustZone};
 
 mod yesterday {
     #[mosaik::stream("newcomer.greeting")]
@@ -49,6 +49,12 @@ enum Role {
     },
     /// Be ready after a line of input, and respond to each call with the next line.
     Serve,
+    /// Panic with a text that quotes a value.
+    Panic {
+        /// After defining a trust zone.
+        #[arg(long)]
+        zone: bool,
+    },
 }
 
 async fn read_line() -> Result<String, ()> {
@@ -79,6 +85,12 @@ async fn main(network: Network, args: Args) -> anyhow::Result<()> {
             while let Some(greeting) = greetings.next().await {
                 println!("{}", greeting.text);
             }
+        }
+        Role::Panic { zone } => {
+            if zone {
+                network.zones().define(TrustZone::new("bids"));
+            }
+            panic!("a bid of 4711");
         }
         Role::Count => {
             let starts = Map::<String, u64>::new(&network, "newcomer.starts");

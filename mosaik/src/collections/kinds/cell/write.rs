@@ -1,12 +1,9 @@
 //! The write methods of a cell.
 
 use super::{Cell, CellCommand, CellState, command::put_exchange};
-use crate::{
-    collections::{
-        store::writing::{Writing, update},
-        types::{error::Error, value::Value, version::Version},
-    },
-    schema::check_sent,
+use crate::collections::{
+    store::writing::{Writing, update},
+    types::{error::Error, value::Value, version::Version},
 };
 
 /// The value that is expected, and the new one.
@@ -136,7 +133,7 @@ impl<T: Value> Cell<T, true> {
 
             let command =
                 self.port.encode(|out| put_exchange(out, kept.as_deref(), after.as_ref()));
-            let command = check_sent(&after).and(command);
+            let command = self.port.store().check_sent(&after).and(command);
             (after, self.port.write_if((), command, Error::Mismatch))
         })
     }

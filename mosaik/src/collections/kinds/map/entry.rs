@@ -3,19 +3,16 @@
 use bytes::BytesMut;
 
 use super::{Map, command::put_exchange};
-use crate::{
-    collections::{
-        store::writing::update,
-        table::op,
-        types::{
-            error::Error,
-            scratch::with_encoded,
-            value::{Key, Value},
-            version::Version,
-            wire::put_bytes,
-        },
+use crate::collections::{
+    store::writing::update,
+    table::op,
+    types::{
+        error::Error,
+        scratch::with_encoded,
+        value::{Key, Value},
+        version::Version,
+        wire::put_bytes,
     },
-    schema::check_sent,
 };
 
 /// A key of a map; see [`Map::entry`].
@@ -75,7 +72,7 @@ impl<'m, K: Key, V: Value> MapEntry<'m, K, V> {
 
             let command =
                 map.port.encode(|out| put_exchange(out, &key, kept.as_deref(), after.as_ref()));
-            let command = check_sent(&after).and(command);
+            let command = map.port.store().check_sent(&after).and(command);
             (after, map.port.write_if(key.clone(), command, Error::Mismatch))
         })
     }

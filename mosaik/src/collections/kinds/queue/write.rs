@@ -3,18 +3,15 @@
 use std::ops::RangeBounds;
 
 use super::{PriorityQueue, QueueCommand, command::put_entry, step::op};
-use crate::{
-    collections::{
-        handles::extend::{Extending, extend},
-        store::writing::Writing,
-        types::{
-            error::Error,
-            value::{Key, OrderedKey, Value},
-            version::Version,
-            wire::put_value,
-        },
+use crate::collections::{
+    handles::extend::{Extending, extend},
+    store::writing::Writing,
+    types::{
+        error::Error,
+        value::{Key, OrderedKey, Value},
+        version::Version,
+        wire::put_value,
     },
-    schema::check_sent,
 };
 
 /// The future of a write resolves when the write is committed and visible on this node. Writes are
@@ -56,7 +53,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// See [`Error`].
     pub fn update_priority(&self, key: &K, priority: P) -> Writing<Version, K> {
         let command = self.port.command(&QueueCommand::<_, _, V>::UpdatePriority(key, &priority));
-        self.port.write(key.clone(), check_sent(&priority).and(command))
+        self.port.write(key.clone(), self.port.store().check_sent(&priority).and(command))
     }
 
     /// Changes the value of a key, if it is present. The key keeps its priority and position.
@@ -65,7 +62,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
     /// See [`Error`].
     pub fn update_value(&self, key: &K, value: V) -> Writing<Version, K> {
         let command = self.port.command(&QueueCommand::<P, _, _>::UpdateValue(key, &value));
-        self.port.write(key.clone(), check_sent(&value).and(command))
+        self.port.write(key.clone(), self.port.store().check_sent(&value).and(command))
     }
 
     /// Sets `key` to `new` if its value is `expected`; `None` removes the key. Values are compared
@@ -80,7 +77,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         new: Option<V>,
     ) -> Writing<Version, K> {
         let command = QueueCommand::<P, _, _>::CompareExchangeValue(key, &expected, new.as_ref());
-        let command = check_sent(&new).and(self.port.command(&command));
+        let command = self.port.store().check_sent(&new).and(self.port.command(&command));
         self.port.write_if(key.clone(), command, Error::Mismatch)
     }
 
@@ -110,7 +107,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
             &expected,
             new.as_ref(),
         ));
-        self.port.request(key.clone(), check_sent(&new).and(command))
+        self.port.request(key.clone(), self.port.store().check_sent(&new).and(command))
     }
 
     /// Removes the oldest entry with the lowest priority, and returns it. Each entry is returned to

@@ -27,7 +27,7 @@ use self::{
 use super::{PeerConnector, PeerSource};
 use crate::{
     discovery::catalog::Catalog,
-    system::{random::Random, tasks::panic_text},
+    system::{panics::panic_text, random::Random},
     util::backoff::Backoff,
 };
 

@@ -2,12 +2,12 @@
 
 use std::{cell::Cell, future::Future, time::Duration};
 
-use futures::future::BoxFuture;
 use openraft::{AsyncRuntime, Instant, OptionalSend};
 use openraft_rt_tokio::{TokioInstant, TokioMutex, TokioOneshot, TokioRuntime, TokioWatch};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 use super::{channel::BoxedChannel, limits::SYNC_LIMIT, shutdown::LogSilencer};
+use crate::system::panics::{confidential_future, is_confidential};
 
 /// The time that openraft sleeps to batch its notifications of stored entries.
 const MOMENT: Duration = Duration::from_micros(1);
@@ -105,8 +105,8 @@ impl AsyncRuntime for Runtime {
     {
         let silence = TASK.try_with(|task| task.silence.clone()).unwrap_or_default();
         let task = Task::new(next_seed(), silence.clone());
-        // Boxed for the reasons given at `Tasks`.
-        let future: BoxFuture<'static, _> = Box::pin(future);
+        // Boxed for the reasons given at `Tasks`. The group's task starts the node, and so passes its zone on.
+        let future = confidential_future(is_confidential(), Box::pin(future));
         TokioRuntime::spawn(TASK.scope(task, silence.over(future)))
     }
 

@@ -163,7 +163,7 @@ impl<M: StateMachine> CommandSender<M> {
         let started = self.submit_one(&command, key, kind);
         async move {
             let (index, reply) = self.wait_applied(started, 1, || vec![command]).await?;
-            let response = self.within_zone(|| reply.decode()).ok().filter(round_trips);
+            let response = self.within_zone(|| reply.decode().ok().filter(round_trips));
             let response = response.ok_or(CommandError::Undecodable { index })?;
             Ok(Committed::new(index, response))
         }
@@ -193,8 +193,9 @@ impl<M: StateMachine> CommandSender<M> {
         reply: &Reply,
         count: usize,
     ) -> Result<CommittedMany<M::Response>, CommandError<M>> {
-        let responses = self.within_zone(|| reply.decode_many(count)).ok();
-        let responses = responses.filter(|responses| responses.iter().all(round_trips));
+        let responses = self.within_zone(|| {
+            reply.decode_many(count).ok().filter(|responses| responses.iter().all(round_trips))
+        });
         let responses = responses.ok_or(CommandError::Undecodable { index })?;
         Ok(CommittedMany::new(index, responses))
     }

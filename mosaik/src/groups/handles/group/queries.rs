@@ -9,6 +9,7 @@ use crate::{
         replica::machine::StateMachine, services::clients::query::strong,
         types::config::Consistency,
     },
+    system::panics::confidentially,
     util::watching::{Watching, changes},
 };
 
@@ -83,7 +84,7 @@ impl<M: StateMachine> Group<M> {
     /// not call `read` or [`query`](Group::query) on the group: pending commands would wait for the
     /// outer call, and the inner call for them, which deadlocks.
     pub fn read<R>(&self, read: impl FnOnce(&M) -> R) -> R {
-        self.shared().published().read(|state, _| read(state))
+        self.shared().read(|state, _| read(state))
     }
 
     /// Returns a stream of the closure's results on this member's state: the current one, then each
@@ -122,7 +123,9 @@ impl<M: StateMachine> Group<M> {
     ) -> Watching<T> {
         let published = self.shared().published().clone();
         let ended = self.core().tasks().token().clone();
-        Watching::new(move || published.read(|state, _| view(state)), self.state_changes(), ended)
+        let is_in_zone = self.core().config().zone.is_some();
+        let read = move || confidentially(is_in_zone, || published.read(|state, _| view(state)));
+        Watching::new(read, self.state_changes(), ended)
     }
 
     /// Returns a stream that yields after each change of this member's state.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::{Format, ValueCheck};
-use crate::{groups::replica::machine::ErasedMachine, system::tasks::guarded};
+use crate::{groups::replica::machine::ErasedMachine, system::panics::guarded};
 
 type ConvertState = dyn Fn(&[u8]) -> Result<Bytes, String> + Send + Sync;
 

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use crate::{
-    groups::replica::outbox::command::OutboxCommand, schema::Schema, system::tasks::guarded,
+    groups::replica::outbox::command::OutboxCommand, schema::Schema, system::panics::guarded,
 };
 
 /// Decodes the values of one declaration, in its own format. An error names the one that is refused.

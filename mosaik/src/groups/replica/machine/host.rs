@@ -26,7 +26,7 @@ use crate::{
         sealed::{self, ZoneLabel},
         varint,
     },
-    system::tasks::guarded,
+    system::panics::guarded,
     util::sync::RwLock,
 };
 
@@ -42,13 +42,14 @@ struct FrozenState<M> {
 
 impl<M: StateMachine> FrozenMachine for FrozenState<M> {
     fn encode(&self) -> Result<Bytes, EncodeError> {
-        let encode = || sealed::within(self.zone, || json::as_state(|| self.state.snapshot()));
+        let snapshot = || self.state.snapshot().map_err(EncodeError::disclosed);
+        let encode = || sealed::within(self.zone, || json::as_state(snapshot));
         guarded(encode).unwrap_or(Err(EncodeError::Refused))
     }
 
     fn digest(&self) -> Result<Digest, EncodeError> {
         let digest = || sealed::locally(|| json::as_state(|| M::digest(&self.state)));
-        guarded(digest).unwrap_or(Err(EncodeError::Refused))
+        guarded(digest).unwrap_or(Err(EncodeError::Refused)).map_err(EncodeError::disclosed)
     }
 
     fn deep_copy(&self) -> Option<Box<dyn FrozenMachine>> {

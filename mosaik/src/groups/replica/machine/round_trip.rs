@@ -4,10 +4,8 @@
 //! variants when it writes but not when it reads. The type of such a machine's state cannot be
 //! inspected, so the check repeats the round trip.
 
-use serde::de::Error;
-
 use super::StateMachine;
-use crate::{schema::DecodeError, system::tasks::guarded};
+use crate::{schema::DecodeError, system::panics::guarded};
 
 const FAULT: &str = "the state was read as another one than was written: check what `snapshot` and \
                      `restore` do with variants and fields that serde skips, or put \
@@ -18,12 +16,12 @@ const FAULT: &str = "the state was read as another one than was written: check w
 /// alone are not an error, since a hash map may have another order, and an older version's state
 /// another format.
 pub(super) fn restore<M: StateMachine>(bytes: &[u8]) -> Result<M, DecodeError> {
-    let state = M::restore(bytes)?;
+    let state = M::restore(bytes).map_err(DecodeError::disclosed)?;
     // A state that cannot be encoded is not compared.
     if guarded(|| is_as_written(&state, bytes)).unwrap_or(true) {
         Ok(state)
     } else {
-        Err(DecodeError::custom(FAULT))
+        Err(DecodeError::Refused(FAULT.into()))
     }
 }
 

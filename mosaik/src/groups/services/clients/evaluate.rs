@@ -30,7 +30,7 @@ use crate::{
         evolution::{ConvertError, Fidelity},
         sealed,
     },
-    system::tasks::guarded,
+    system::panics::{confidentially, guarded},
     util::fmt::shown,
 };
 
@@ -229,7 +229,8 @@ impl ReadEvaluator {
 
     /// Returns the result of a read as it is sent, and logs the cause if there is none.
     fn result_of(&self, core: &MemberState, binding: &FormatBinding, read: &Bytes) -> ReadResult {
-        match guarded(|| self.evaluate_read(core, binding, read)) {
+        let evaluate = || self.evaluate_read(core, binding, read);
+        match guarded(|| confidentially(core.config().zone.is_some(), evaluate)) {
             Ok(Ok(result)) => Some(result),
             Ok(Err(error)) => {
                 let group = core.config().id.fmt_short();

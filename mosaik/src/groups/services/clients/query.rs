@@ -15,11 +15,14 @@ use super::{
     protocol::MEMBER_QUERIES,
     query_times::{QueryThread, QueryTimes, choose_thread, run_blocking},
 };
-use crate::groups::{
-    Access, GroupConfig,
-    commands::reads::catch_up,
-    member::{committed::QueryResultAt, typed::TypedMember},
-    replica::machine::StateMachine,
+use crate::{
+    groups::{
+        Access, GroupConfig, Index,
+        commands::reads::catch_up,
+        member::{committed::QueryResultAt, typed::TypedMember},
+        replica::machine::StateMachine,
+    },
+    system::panics::confidentially,
 };
 
 /// The delay before a strong query is retried after the member's state was reset.
@@ -47,12 +50,17 @@ impl<M: StateMachine> TypedMember<M> {
         self.core().tasks().token().is_cancelled()
     }
 
+    /// Runs the user's code on the state.
+    pub(crate) fn read<R>(&self, read: impl FnOnce(&M, Index) -> R) -> R {
+        confidentially(self.core().config().zone.is_some(), || self.published().read(read))
+    }
+
     pub(crate) fn query(&self, query: M::Query) -> QueryResultAt<M> {
-        self.published().read(|state, index| QueryResultAt::new(state.query(query), index))
+        self.read(|state, index| QueryResultAt::new(state.query(query), index))
     }
 
     pub(super) fn timed_query(&self, kind: u64, query: M::Query) -> QueryResultAt<M> {
-        self.published().read(|state, index| {
+        self.read(|state, index| {
             let started = Instant::now();
             let result = QueryResultAt::new(state.query(query), index);
             self.core().service::<QueryTimes>().record(kind, started);

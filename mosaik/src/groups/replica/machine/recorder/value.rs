@@ -8,7 +8,7 @@ use crate::{
     groups::replica::machine::{FrozenMachine, StateMachine, digest_state},
     id::Digest,
     schema::{self, DynamicValue, Schema, checked_schema_of, sealed},
-    system::tasks::guarded,
+    system::panics::guarded,
 };
 
 /// A state or a response. The digest decides equality; the rest describes a difference.
