@@ -177,3 +177,54 @@ async fn member_does_not_follow_a_revoked_majority(nodes: [Network; 3]) {
         assert_eq!(follower.read(|it| it.total), total);
     }
 }
+
+mod first {
+    use super::Secret;
+
+    #[mosaik::group_state("zones.safe", quorum = 3, zone = "billing", version = 1)]
+    #[derive(Clone, Default)]
+    pub struct Safe(pub Option<Secret>);
+
+    #[mosaik::group_state]
+    impl Safe {
+        pub fn put(&mut self, card: Secret) {
+            self.0 = Some(card);
+        }
+    }
+}
+
+#[mosaik::group_state("zones.safe", quorum = 3, zone = "billing", version = 2, migrate = from_first)]
+#[derive(Clone, Default)]
+struct Safe(Vec<Secret>);
+
+fn from_first(old: first::Safe) -> Safe {
+    Safe(Vec::from_iter(old.0))
+}
+
+#[mosaik::group_state]
+impl Safe {
+    pub fn cards(&self) -> Vec<Secret> {
+        self.0.clone()
+    }
+}
+
+#[mosaik::network_test(sim)]
+async fn state_with_sealed_values_is_migrated(members: [Network; 3]) {
+    attest(&members, &[]).await;
+    let key = GroupKey::from_secret("safe");
+    let mut old = Vec::from_iter(members.iter().map(|node| first::Safe::join(node, key)));
+
+    let mut new = Vec::new();
+    for node in members[1..].iter().rev() {
+        old[0].when().online().await;
+        // The second card passes through the earlier version of the upgraded member.
+        old[0].put(secret(&format!("card {}", new.len()))).await.unwrap();
+        old.pop().unwrap().leave().await.unwrap();
+        new.push(Safe::join(node, key));
+        sleep(secs(20)).await;
+    }
+
+    for member in &new {
+        assert_eq!(member.cards().await.unwrap(), [secret("card 1")]);
+    }
+}

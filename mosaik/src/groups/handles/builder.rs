@@ -27,7 +27,7 @@ use crate::{
         },
     },
     id::{GroupId, UniqueId},
-    schema::{Schema, checked_schema_of, schema_of},
+    schema::{Schema, checked_schema_of, schema_of, sealed::ZoneLabel},
     tickets::{self, TicketValidator, ZoneRef},
 };
 
@@ -68,7 +68,7 @@ struct MachineDeclaration {
     zone: fn() -> Option<ZoneRef>,
     has_outbox: bool,
     schemas: fn() -> Vec<(&'static str, Arc<Schema>)>,
-    formats: fn(u32, UniqueId) -> DeclaredFormats,
+    formats: fn(u32, UniqueId, Option<&'static ZoneLabel>) -> DeclaredFormats,
 }
 
 impl MachineDeclaration {
@@ -277,6 +277,7 @@ impl<'g> GroupBuilder<'g> {
             options.validators.extend(zone.validators());
             options.client_tickets.enter(zone);
         }
+        let zone = zone.map(|zone| zone.label());
 
         let id = key.group_id(&signature);
         groups.named().with_keyring(GroupConfig {
@@ -309,10 +310,10 @@ impl<'g> GroupBuilder<'g> {
             client_tickets: options.client_tickets,
             preference,
             schema,
-            formats: Arc::new((machine.formats)(version, schema)),
+            formats: Arc::new((machine.formats)(version, schema, zone)),
             upgrade: options.upgrade.unwrap_or(groups.config().upgrade),
             holds_readiness: options.holds_readiness.unwrap_or(true),
-            zone: zone.map(|zone| zone.label()),
+            zone,
         })
     }
 

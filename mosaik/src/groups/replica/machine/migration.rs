@@ -9,8 +9,14 @@ use crate::{
         earlier::EarlierVersion, translate_machine,
     },
     id::UniqueId,
-    schema::{checked_schema_of, json},
+    schema::{
+        checked_schema_of, json,
+        sealed::{self, ZoneLabel},
+    },
 };
+
+/// Returns an earlier version for a group, whose trust zone the machine's type may not name.
+type VersionInZone = dyn Fn(Option<&'static ZoneLabel>) -> EarlierVersion + Send + Sync;
 
 /// Converts the state of the previous version of a state machine; see [`StateMachine::migration`].
 ///
@@ -18,10 +24,10 @@ use crate::{
 /// previous code until a majority of the voters has the new one. The group then converts its state at
 /// one index of the log, on all members.
 #[derive(derive_more::Debug)]
-#[debug("Migration {{ from: {:?} }}", Vec::from_iter(earlier.iter().map(|step| step.format.version())))]
+#[debug("Migration {{ from: {:?} }}", Vec::from_iter(earlier.iter().map(|step| step(None).format.version())))]
 pub struct Migration<M> {
     /// Oldest first.
-    pub(crate) earlier: Vec<EarlierVersion>,
+    earlier: Vec<Box<VersionInZone>>,
     to: PhantomData<fn() -> M>,
 }
 
@@ -35,25 +41,37 @@ impl<M: StateMachine> Migration<M> {
         let chain = if is_own_type { None } else { Previous::migration() };
         let mut earlier = chain.map(|chain| chain.earlier).unwrap_or_default();
 
-        earlier.push(EarlierVersion {
-            values: values_of::<Previous>(),
-            format: Arc::new(format_of::<Previous>(previous.version(), previous.schema())),
-            host: Arc::new(move || Box::new(MachineHost::new(previous.clone()))),
-            convert: Arc::new(move |state| {
-                let state = Previous::restore(state).map_err(|error| error.to_string())?;
-                json::as_state(|| convert(state).snapshot()).map_err(|error| error.to_string())
-            }),
-        });
+        let previous = Arc::new(previous);
+        earlier.push(Box::new(move |zone| {
+            let start = previous.clone();
+            EarlierVersion {
+                values: values_of::<Previous>(),
+                format: Arc::new(format_of::<Previous>(previous.version(), previous.schema())),
+                host: Arc::new(move || Box::new(MachineHost::new((*start).clone()).in_zone(zone))),
+                convert: Arc::new(move |state| {
+                    let state = sealed::within(zone, || Previous::restore(state))
+                        .map_err(|error| error.disclosed().to_string())?;
+                    let state = json::as_state(|| convert(state));
+                    sealed::within(zone, || json::as_state(|| state.snapshot()))
+                        .map_err(|error| error.disclosed().to_string())
+                }),
+            }
+        }));
         Self { earlier, to: PhantomData }
     }
 }
 
 /// Returns the formats of a state machine with this `version` and `schema`, and of its predecessors.
-pub(crate) fn machine_formats<M: StateMachine>(version: u32, schema: UniqueId) -> DeclaredFormats {
+pub(crate) fn machine_formats<M: StateMachine>(
+    version: u32,
+    schema: UniqueId,
+    zone: Option<&'static ZoneLabel>,
+) -> DeclaredFormats {
+    let earlier = M::migration().map(|migration| migration.earlier).unwrap_or_default();
     DeclaredFormats {
         own: Arc::new(format_of::<M>(version, schema)),
         values: values_of::<M>(),
-        earlier: M::migration().map(|migration| migration.earlier).unwrap_or_default(),
+        earlier: earlier.iter().map(|step| step(zone)).collect(),
         translate: translate_machine,
         role: Default::default(),
     }

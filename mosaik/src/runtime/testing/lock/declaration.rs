@@ -60,7 +60,7 @@ impl<D: Datum> Lockable<kind::stream> for D {
 impl<M: GroupStateStruct + StateMachine> Lockable<kind::group> for M {
     fn declaration() -> LockDeclaration {
         // A lock file has no fingerprint of commands and responses.
-        let formats = machine_formats::<M>(M::VERSION, UniqueId::zero());
+        let formats = machine_formats::<M>(M::VERSION, UniqueId::zero(), None);
         let mut declaration =
             LockDeclaration::of_formats(("group", M::INTENT, M::ID), formats, |_| {
                 &["command", "response", "state"]
