@@ -5,10 +5,11 @@
 
 use std::{
     cell::Cell,
-    collections::HashMap,
+    collections::{BTreeSet, HashMap},
     fmt,
     hash::{Hash, Hasher},
     marker::PhantomData,
+    panic::Location,
     sync::{
         LazyLock,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -26,6 +27,8 @@ pub(crate) struct ZoneLabel {
     pub(crate) name: String,
     pub(crate) digest: UniqueId,
     declassified: AtomicU64,
+    /// The places in the code that have declassified a value. A purpose may be another text at each call.
+    exits: Mutex<BTreeSet<&'static Location<'static>>>,
 }
 
 static LABELS: LazyLock<Mutex<HashMap<UniqueId, &'static ZoneLabel>>> =
@@ -44,7 +47,12 @@ impl ZoneLabel {
         let mut labels = LABELS.lock();
         labels.entry(digest).or_insert_with(|| {
             let name = name.to_owned();
-            Box::leak(Box::new(Self { name, digest, declassified: AtomicU64::new(0) }))
+            Box::leak(Box::new(Self {
+                name,
+                digest,
+                declassified: AtomicU64::new(0),
+                exits: Mutex::default(),
+            }))
         })
     }
 
@@ -161,12 +169,18 @@ impl<T> Sealed<T> {
         Sealed { zone: self.zone, value: &self.value }
     }
 
-    /// Takes the content out of the zone. The log says so at level `info`, with the purpose, and the metric
-    /// `mosaik.zones.declassified` counts it.
+    /// Takes the content out of the zone. The metric `mosaik.zones.declassified` counts each call. The log
+    /// has the purpose: at level `info` for the first call from each place in the code, and then at `debug`.
+    #[track_caller]
     pub fn declassify(self, purpose: &str) -> T {
         self.zone.declassified.fetch_add(1, Relaxed);
-        let what = std::any::type_name::<T>();
-        tracing::info!(zone = self.zone.name, what, purpose, "a value was declassified");
+
+        let (zone, what, place) = (&self.zone.name, std::any::type_name::<T>(), Location::caller());
+        if self.zone.exits.lock().insert(place) {
+            tracing::info!(zone, what, purpose, %place, "a value was declassified");
+        } else {
+            tracing::debug!(zone, what, purpose, %place, "a value was declassified");
+        }
         self.value
     }
 }

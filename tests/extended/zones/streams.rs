@@ -101,3 +101,13 @@ async fn undefined_zone_admits_nobody_and_logs_an_error(here: Network, there: Ne
     let _ = TrustZone::new("any").require(Tdx::new());
     assert_eq!(log.count("call `require_mrtd`"), 1);
 }
+
+#[test]
+fn each_place_that_declassifies_is_logged_once() {
+    let log = NodeLog::listen_at(tracing::Level::INFO);
+    for round in 0..100 {
+        secret("card").declassify(&format!("receipt {round}"));
+        secret("card").declassify("audit");
+    }
+    assert_eq!([log.count("receipt"), log.count("audit")], [1, 1]);
+}
