@@ -34,7 +34,7 @@ async fn named(nodes: &[Network], name: &str) -> Vec<Group<Counter>> {
 
 #[test]
 #[ignore = "long"]
-fn twenty_idle_groups_send_no_more_than_one() {
+fn further_idle_groups_send_nothing_once_each_node_leads_one() {
     mosaik::testing::simulate(1, |simulation| async move {
         let mut nodes: Vec<Network> = Vec::new();
         for _ in 0..3 {
@@ -45,18 +45,28 @@ fn twenty_idle_groups_send_no_more_than_one() {
             nodes.push(node);
         }
         let sent = || nodes.iter().map(|node| simulation.traffic(node).bytes).sum::<u64>();
-        let (mut groups, mut bytes) = (Vec::new(), Vec::new());
-        for count in [1, 20] {
-            while groups.len() < count {
-                groups.push(named(&nodes, &groups.len().to_string()).await);
-            }
+        let bytes_in_a_minute = async || {
             sleep(secs(30)).await;
             let before = sent();
             sleep(secs(60)).await;
-            bytes.push(sent() - before);
+            sent() - before
+        };
+
+        // Each node that leads sends its own heartbeats.
+        let mut groups: Vec<Vec<Group<Counter>>> = Vec::new();
+        while !(0..3).all(|node| groups.iter().any(|group| group[node].is_leader())) {
+            assert!(groups.len() < 20, "the leaders do not spread");
+            groups.push(named(&nodes, &groups.len().to_string()).await);
         }
+        let few = bytes_in_a_minute().await;
+
+        for _ in 0..20 {
+            groups.push(named(&nodes, &groups.len().to_string()).await);
+        }
+        let many = bytes_in_a_minute().await;
+
         // Discovery's share varies.
-        assert!(bytes[1] < 2 * bytes[0], "{bytes:?}");
+        assert!(many < few * 5 / 4, "{few} bytes, and {many} with {} groups", groups.len());
     });
 }
 
