@@ -1,4 +1,4 @@
-//! The zone on real hardware: peers must run the same image as this machine.
+//! The zone on real hardware: peers must have the measurements of this machine.
 
 use std::{fs, path::PathBuf};
 

@@ -8,9 +8,9 @@ async fn on_hardware(network: mosaik::Network, cache_directory: &str) -> anyhow:
     network.tee().set_endorsements(endorsements.clone());
     network.tee().install_own_ticket().await?;
 
-    // Serve only peers that run the same image.
-    let same_image = Tdx::from_local()?.with_endorsements(endorsements);
-    let producer = network.streams().producer::<String>().require_ticket(same_image).build()?;
+    // Serve only peers with this machine's firmware, configuration and image.
+    let same_boot = Tdx::from_local()?.with_endorsements(endorsements);
+    let producer = network.streams().producer::<String>().require_ticket(same_boot).build()?;
     producer.send("attested".into()).await?;
     Ok(())
 }

@@ -109,7 +109,8 @@ impl Snp {
         Self::default()
     }
 
-    /// Requires that peers run what this machine runs.
+    /// Requires the measurement of this machine. **On AWS and Google Cloud it covers only the firmware,**
+    /// so that any customer's image passes; see the [platforms](crate::guide::attested#platforms).
     ///
     /// # Errors
     /// [`EvidenceError`] if this machine makes no report.

@@ -128,7 +128,8 @@ impl Tdx {
         }
     }
 
-    /// Requires that peers run what this machine runs: all measurements must be the same.
+    /// Requires all measurements of this machine. In a cloud, they also depend on its firmware and on the
+    /// machine's shape; see the [platforms](crate::guide::attested#platforms).
     ///
     /// # Errors
     /// [`NetworkTdxError`] if this machine makes no quote.
