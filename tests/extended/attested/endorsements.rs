@@ -44,19 +44,90 @@ fn bare_quote() -> PeerTicket {
 }
 
 #[test]
-fn missing_and_expiring_collateral_is_fetched() {
+fn missing_and_newer_collateral_is_fetched() {
     let (store, shown) = (Endorsements::new(), bare_quote());
     let validator = Domain::validator().with_endorsements(store.clone());
     simulate(0, async |_| {
         assert_eq!(check_ticket_now(&validator, &shown), Err("no_collateral"));
         let error = store.refresh(&Manufacturer(None)).await.unwrap_err().to_string();
         assert_eq!(error, "the TDX collateral for FMSPC 00806f050000 was not fetched: unreachable");
-        for (days, fetched, until) in [(0, 1, 30), (14, 0, 30), (28, 1, 58)] {
-            assert_eq!(store.refresh(&Manufacturer(Some(days))).await.unwrap(), fetched);
+        for (days, until) in [(0, 30), (14, 44), (28, 58)] {
+            for fetched in [1, 0] {
+                assert_eq!(store.refresh(&Manufacturer(Some(days))).await.unwrap(), fetched);
+            }
             assert_eq!(check_ticket_now(&validator, &shown), until_day(until));
             tokio::time::advance(14 * DAY).await;
         }
     });
+}
+
+/// Responds to each request with the same bytes.
+struct Download(Vec<u8>);
+
+impl EndorsementSource for Download {
+    async fn fetch(&self, _: &EndorsementRequest) -> Result<Vec<u8>, Box<dyn Error + Send + Sync>> {
+        Ok(self.0.clone())
+    }
+}
+
+#[test]
+fn revoked_processor_is_refused_within_a_day() {
+    let (store, shown) = (TcbEvaluation::default().endorsements(), bare_quote());
+    let validator = Domain::validator().with_endorsements(store.clone());
+    simulate(0, async |_| {
+        assert_eq!(
+            store.refresh(&Download(TcbEvaluation::default().collateral())).await.unwrap(),
+            1
+        );
+
+        let (intel, mut downloads) = (Download(revoking_collateral()), 0);
+        for _ in 0..24 * 12 {
+            downloads += store.refresh(&intel).await.unwrap();
+            tokio::time::advance(DAY / (24 * 12)).await;
+        }
+        assert_eq!((check_ticket_now(&validator, &shown), downloads), (Err("revoked"), 1));
+    });
+}
+
+#[test]
+fn collateral_is_fetched_at_each_refresh_in_its_last_days() {
+    let store = Endorsements::new();
+    let ending = TcbEvaluation { validity: Validity::around(day(-28)), ..TcbEvaluation::default() };
+    store.add(&ending.collateral()).unwrap();
+    simulate(0, async |_| {
+        for _ in 0..2 {
+            assert_eq!(store.refresh(&Download(ending.collateral())).await.unwrap(), 1);
+        }
+    });
+}
+
+#[test]
+fn damaged_download_replaces_no_collateral_and_is_repeated() {
+    let newer = TcbEvaluation { evaluation: 21, ..TcbEvaluation::default() }.collateral();
+    let newer: Value = serde_json::from_slice(&newer).unwrap();
+    let shown = bare_quote();
+
+    let signed = ["tcb_info", "qe_identity"];
+    let in_hex = ["tcb_info_signature", "qe_identity_signature", "root_ca_crl", "pck_crl"];
+    for part in signed.into_iter().chain(in_hex) {
+        let mut text = newer[part].as_str().unwrap().to_owned();
+        let digit = text.rfind(|digit: char| digit.is_ascii_digit()).unwrap();
+        text.replace_range(digit..=digit, if &text[digit..=digit] == "1" { "2" } else { "1" });
+        let mut damaged = newer.clone();
+        damaged[part] = text.into();
+
+        let folder = tempfile::tempdir().unwrap();
+        let store = Endorsements::open(&folder).unwrap();
+        store.add(&TcbEvaluation::default().collateral()).unwrap();
+        let validator = Domain::validator().with_endorsements(store.clone());
+        simulate(0, async |_| {
+            let refreshed = store.refresh(&Download(damaged.to_string().into())).await;
+            assert!(matches!(refreshed, Err(EndorsementError::Signature)), "{part}: {refreshed:?}");
+            assert!(check_ticket_now(&validator, &shown).is_ok(), "{part}");
+            assert_eq!(store.refresh(&Download(revoking_collateral())).await.unwrap(), 1);
+        });
+        assert_eq!(check_with_folder(&folder), Err("revoked"));
+    }
 }
 
 #[test]

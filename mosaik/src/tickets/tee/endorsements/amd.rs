@@ -47,13 +47,15 @@ impl AmdEndorsements {
         self.certificates.len() + self.lists.len()
     }
 
-    pub(super) fn expiring(&self, by: DateTime<Utc>) -> impl Iterator<Item = EndorsementRequest> {
-        let mut is_covered = BTreeMap::<String, bool>::new();
+    pub(super) fn expiries(&self) -> impl Iterator<Item = (EndorsementRequest, DateTime<Utc>)> {
+        let mut latest = BTreeMap::<String, DateTime<Utc>>::new();
         for list in self.lists.values() {
-            *is_covered.entry(list.product()).or_default() |= list.expires_at() >= by;
+            let expiry = latest.entry(list.product()).or_default();
+            *expiry = list.expires_at().max(*expiry);
         }
-        let expiring = is_covered.into_iter().filter(|(_, is_covered)| !is_covered);
-        expiring.map(|(product, _)| EndorsementRequest::SnpRevocationList { product })
+        latest
+            .into_iter()
+            .map(|(product, expiry)| (EndorsementRequest::SnpRevocationList { product }, expiry))
     }
 }
 

@@ -18,8 +18,12 @@ pub(super) struct IntelEndorsements(BTreeMap<[u8; 6], (Collateral, CollateralVer
 
 impl IntelEndorsements {
     pub(super) fn insert(&mut self, content: &[u8]) -> Option<Addition> {
-        let collateral = Collateral::from_json(content)?;
+        let (collateral, issuers) = Collateral::from_json(content)?;
         let version = collateral.version()?;
+        // Damaged collateral would displace that which works, since it seems newer.
+        if !collateral.is_intact(&issuers) {
+            return Some(Addition::Damaged);
+        }
 
         let newest = match self.0.get(&version.fmspc) {
             Some((known, of_known)) => {
@@ -40,9 +44,10 @@ impl IntelEndorsements {
         Some(Addition::New(format!("tdx-{}{}.json", hex(&version.fmspc), part.unwrap_or_default())))
     }
 
-    pub(super) fn expiring(&self, by: DateTime<Utc>) -> impl Iterator<Item = EndorsementRequest> {
-        let expiring = self.0.iter().filter(move |(_, (_, version))| version.expires_at < by);
-        expiring.map(|(fmspc, _)| EndorsementRequest::TdxCollateral { fmspc: *fmspc })
+    pub(super) fn expiries(&self) -> impl Iterator<Item = (EndorsementRequest, DateTime<Utc>)> {
+        self.0.iter().map(|(fmspc, (_, version))| {
+            (EndorsementRequest::TdxCollateral { fmspc: *fmspc }, version.expires_at)
+        })
     }
 }
 

@@ -15,6 +15,8 @@ use std::{
     sync::Arc,
 };
 
+use tokio::time::Instant;
+
 pub use self::refresh::{EndorsementRequest, EndorsementSource};
 use crate::{
     id::UniqueId,
@@ -59,6 +61,8 @@ struct EndorsementTable {
     #[cfg(feature = "snp")]
     amd: amd::AmdEndorsements,
     missing: BTreeSet<EndorsementRequest>,
+    /// The last success of each request, while that is recent.
+    fetched_at: BTreeMap<EndorsementRequest, Instant>,
 }
 
 /// The effect of adding an endorsement.
@@ -67,6 +71,9 @@ enum Addition {
     New(String),
     /// The same or a newer one is there.
     Redundant,
+    /// A signature is wrong, and nothing was added.
+    #[cfg_attr(not(feature = "tdx"), expect(dead_code))]
+    Damaged,
 }
 
 /// A failure to read, cache or fetch endorsements.
@@ -79,6 +86,9 @@ pub enum EndorsementError {
          revocation lists as PEM or DER (feature `snp`)"
     )]
     Unknown,
+    /// A signature in Intel's collateral is wrong. Nothing has changed.
+    #[error("the collateral has a wrong signature; download it again")]
+    Signature,
     /// A file is damaged, or a file or folder cannot be read or written: check its permissions and the
     /// free space.
     #[error("{}: {reason}", path.display())]
@@ -137,33 +147,39 @@ impl Endorsements {
         let digest = digest.and_then(|digits| array_from_hex::<32>(digits.as_bytes()));
         let is_intact =
             digest.is_none_or(|digest| digest == *crate::UniqueId::hash(&content).as_bytes());
-        if is_intact && self.insert(&content).is_some() {
-            return Ok(());
-        }
+        let added = if is_intact { self.insert(&content) } else { None };
+        let cause = match added {
+            Some(Addition::New(_) | Addition::Redundant) => return Ok(()),
+            Some(Addition::Damaged) => EndorsementError::Signature,
+            None => EndorsementError::Unknown,
+        };
 
-        let unknown = EndorsementError::Unknown;
         #[cfg(any(feature = "tdx", feature = "snp"))]
         if super::files::resembles_endorsement(
             &path.file_name().unwrap_or_default().to_string_lossy(),
             &content,
         ) {
             let advice = "it is damaged and may hold a revocation, so replace or remove it";
-            return Err(io::Error::new(io::ErrorKind::InvalidData, format!("{advice}; {unknown}")));
+            return Err(io::Error::new(io::ErrorKind::InvalidData, format!("{advice}; {cause}")));
         }
-        tracing::warn!("{} is skipped: {unknown}", path.display());
+        tracing::warn!("{} is skipped: {cause}", path.display());
         Ok(())
     }
 
     /// Adds Intel's collateral as JSON, or AMD's certificates or revocation lists as PEM or DER. Of two
-    /// versions the newer one counts. Signatures are verified at use. With a cache directory, it blocks until
-    /// the addition is on disk.
+    /// versions the newer one counts. Validators verify them up to their roots. With a cache directory, it
+    /// blocks until the addition is on disk.
     ///
     /// # Errors
-    /// [`EndorsementError::Unknown`] for any other content; [`EndorsementError::File`] if it cannot be written
-    /// to the cache directory, in which case it is used, and each later call tries to write it again.
+    /// [`EndorsementError::Unknown`] for any other content; [`EndorsementError::Signature`] for damaged
+    /// collateral; [`EndorsementError::File`] if it cannot be written to the cache directory, in which case it
+    /// is used, and each later call tries to write it again.
     pub fn add(&self, content: &[u8]) -> Result<(), EndorsementError> {
         let mut unsaved = self.unsaved.lock();
         let addition = self.insert(content).ok_or(EndorsementError::Unknown)?;
+        if matches!(addition, Addition::Damaged) {
+            return Err(EndorsementError::Signature);
+        }
 
         let Some(folder) = &self.folder else { return Ok(()) };
         if let Addition::New(name) = addition {

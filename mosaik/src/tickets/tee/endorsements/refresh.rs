@@ -1,8 +1,9 @@
-//! Fetches missing and expiring endorsements through a source that the program supplies.
+//! Fetches missing endorsements, and newer ones, through a source that the program supplies.
 
-use std::{error::Error, fmt};
+use std::{collections::BTreeSet, error::Error, fmt, time::Duration};
 
-use chrono::TimeDelta;
+use chrono::{DateTime, TimeDelta, Utc};
+use tokio::time::Instant;
 
 use super::{EndorsementError, Endorsements};
 use crate::{system::clock, tickets::tee::hex};
@@ -12,8 +13,11 @@ use crate::{system::clock, tickets::tee::hex};
 const MAX_MISSING: usize = 256;
 /// An endorsement is fetched again this long before it expires.
 const REFRESH_BEFORE: TimeDelta = TimeDelta::days(3);
+/// An endorsement that can revoke a key is fetched again after this time, long before it expires. It leaves
+/// an hour of a day for the pause between two refreshes.
+const REFRESH_AFTER: Duration = Duration::from_secs(23 * 3600);
 
-/// Names an endorsement that is missing or about to expire.
+/// Names an endorsement that is missing, or may have a newer version.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum EndorsementRequest {
@@ -64,9 +68,10 @@ pub trait EndorsementSource: Send + Sync {
 }
 
 impl Endorsements {
-    /// Fetches the endorsements that were missed while issuing or verifying tickets, and those that expire
-    /// within three days. Returns their number. Call it every few minutes: mosaik contacts no manufacturer by
-    /// itself. Cancel safe.
+    /// Fetches the endorsements that were missed while issuing or verifying tickets. Collateral and revocation
+    /// lists are fetched again at the first call, then daily, and at each call in their last three days.
+    /// Returns the number of downloads. Call it every few minutes: mosaik contacts no manufacturer by itself.
+    /// Cancel safe.
     ///
     /// # Errors
     /// The last [`EndorsementError`] that occurred; the other requests were carried out.
@@ -74,16 +79,9 @@ impl Endorsements {
         &self,
         source: &impl EndorsementSource,
     ) -> Result<usize, EndorsementError> {
-        let soon = clock::now() + REFRESH_BEFORE;
-        let mut requests = self.table.read().missing.clone();
-        #[cfg(feature = "tdx")]
-        requests.extend(self.table.read().intel.expiring(soon));
-        #[cfg(feature = "snp")]
-        requests.extend(self.table.read().amd.expiring(soon));
-
         let mut fetched = 0;
         let mut failure = None;
-        for request in requests {
+        for request in self.due_requests() {
             let content = source.fetch(&request).await;
             let content = content.map_err(|reason| EndorsementError::NotFetched {
                 request: request.clone(),
@@ -91,17 +89,37 @@ impl Endorsements {
             });
             let added = content.and_then(|content| self.add(&content));
 
-            let missing = &mut self.table.write().missing;
+            let mut table = self.table.write();
             // Requests that never succeed must not keep new ones out.
-            if added.is_ok() || missing.len() > MAX_MISSING / 2 {
-                missing.remove(&request);
+            if added.is_ok() || table.missing.len() > MAX_MISSING / 2 {
+                table.missing.remove(&request);
             }
             match added {
-                Ok(()) => fetched += 1,
+                Ok(()) => {
+                    fetched += 1;
+                    table.fetched_at.insert(request, Instant::now());
+                }
                 Err(error) => failure = Some(error),
             }
         }
         failure.map_or(Ok(fetched), Err)
+    }
+
+    fn due_requests(&self) -> BTreeSet<EndorsementRequest> {
+        let mut table = self.table.write();
+        table.fetched_at.retain(|_, at| at.elapsed() < REFRESH_AFTER);
+
+        let held = std::iter::empty();
+        #[cfg(feature = "tdx")]
+        let held = held.chain(table.intel.expiries());
+        #[cfg(feature = "snp")]
+        let held = held.chain(table.amd.expiries());
+
+        let soon = clock::now() + REFRESH_BEFORE;
+        let is_due = |(request, expiry): &(EndorsementRequest, DateTime<Utc>)| {
+            *expiry < soon || !table.fetched_at.contains_key(request)
+        };
+        held.filter(is_due).map(|(request, _)| request).chain(table.missing.clone()).collect()
     }
 
     /// Notes a request for the next refresh.

@@ -4,8 +4,14 @@ use std::fmt;
 
 use chrono::{DateTime, Utc};
 use dcap_qvl::{QuoteCollateralV3, TcbInfo};
+use ring::signature::{ECDSA_P256_SHA256_ASN1, ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
 use serde::{Deserialize, Serialize};
-use x509_cert::{crl::CertificateList, der::Decode, time::Time};
+use x509_cert::{
+    Certificate,
+    crl::CertificateList,
+    der::{Decode, Encode},
+    time::Time,
+};
 
 use crate::tickets::tee::{der, files};
 
@@ -26,6 +32,13 @@ pub(in crate::tickets::tee) struct Collateral {
     enclave_signature: Vec<u8>,
 }
 
+/// The certificates that a file of collateral has beside it, and that a ticket leaves out.
+pub(in crate::tickets::tee) struct CollateralIssuers {
+    root: Option<Vec<u8>>,
+    /// The authority for the keys of processors.
+    processors: Option<Vec<u8>>,
+}
+
 /// The subject and the dates of collateral, not yet verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::tickets::tee) struct CollateralVersion {
@@ -41,11 +54,16 @@ pub(in crate::tickets::tee) struct CollateralVersion {
 
 impl Collateral {
     /// Reads the JSON that `dcap-qvl` writes.
-    pub(in crate::tickets::tee) fn from_json(json: &[u8]) -> Option<Self> {
+    pub(in crate::tickets::tee) fn from_json(json: &[u8]) -> Option<(Self, CollateralIssuers)> {
         let read: QuoteCollateralV3 = serde_json::from_str(&files::text(json)).ok()?;
         let tcb_signer = first_certificate(&read.tcb_info_issuer_chain)?;
         let enclave_signer = first_certificate(&read.qe_identity_issuer_chain)?;
-        Some(Self {
+        let issuers = CollateralIssuers {
+            root: files::objects(read.tcb_info_issuer_chain.as_bytes()).into_iter().nth(1),
+            processors: first_certificate(&read.pck_crl_issuer_chain),
+        };
+
+        let collateral = Self {
             root_revocations: read.root_ca_crl,
             processor_revocations: read.pck_crl,
             tcb_info: read.tcb_info,
@@ -54,7 +72,36 @@ impl Collateral {
             tcb_signer,
             enclave_identity: read.qe_identity,
             enclave_signature: read.qe_identity_signature,
-        })
+        };
+        Some((collateral, issuers))
+    }
+
+    /// Returns true if each part has the signature of the certificate that came with it. That rules out
+    /// damage; only a validator knows whether the root is Intel's.
+    pub(in crate::tickets::tee) fn is_intact(&self, issuers: &CollateralIssuers) -> bool {
+        let enclave_signer = self.enclave_signer.as_ref().unwrap_or(&self.tcb_signer);
+        let statements = [
+            (&self.tcb_signer, &self.tcb_info, &self.tcb_signature),
+            (enclave_signer, &self.enclave_identity, &self.enclave_signature),
+        ];
+        let are_statements_signed = statements.into_iter().all(|(signer, text, signature)| {
+            let key = public_key(signer).unwrap_or_default();
+            let key = UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, key);
+            key.verify(text.as_bytes(), signature).is_ok()
+        });
+
+        // A file may leave an issuer out, and a missing list has a refusal of its own.
+        let objects = [
+            (&issuers.root, &self.tcb_signer),
+            (&issuers.root, enclave_signer),
+            (&issuers.root, &self.root_revocations),
+            (&issuers.processors, &self.processor_revocations),
+        ];
+        let are_objects_signed = objects.into_iter().all(|(issuer, object)| match issuer {
+            Some(issuer) if !object.is_empty() => verify_object(issuer, object).is_some(),
+            _ => true,
+        });
+        are_statements_signed && are_objects_signed
     }
 
     pub(in crate::tickets::tee) fn version(&self) -> Option<CollateralVersion> {
@@ -143,6 +190,25 @@ fn fmspc(text: &str) -> Option<[u8; 6]> {
     }
     let digits = u64::from_str_radix(text, 16).ok()?;
     digits.to_be_bytes()[2..].try_into().ok()
+}
+
+fn public_key(certificate: &[u8]) -> Option<Vec<u8>> {
+    let certificate = Certificate::from_der(certificate).ok()?.tbs_certificate;
+    Some(certificate.subject_public_key_info.subject_public_key.raw_bytes().to_vec())
+}
+
+/// Verifies the signature of a certificate or of a revocation list.
+fn verify_object(issuer: &[u8], object: &[u8]) -> Option<()> {
+    let (signed, signature) = match Certificate::from_der(object) {
+        Ok(certificate) => (certificate.tbs_certificate.to_der(), certificate.signature),
+        Err(_) => {
+            let list = CertificateList::from_der(object).ok()?;
+            (list.tbs_cert_list.to_der(), list.signature)
+        }
+    };
+
+    let key = UnparsedPublicKey::new(&ECDSA_P256_SHA256_ASN1, public_key(issuer)?);
+    key.verify(&signed.ok()?, signature.as_bytes()?).ok()
 }
 
 fn first_certificate(chain: &str) -> Option<Vec<u8>> {

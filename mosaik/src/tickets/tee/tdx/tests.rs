@@ -50,7 +50,7 @@ fn quote_of_version_4_verifies_while_its_collateral_is_valid() {
 fn quote_of_version_5_verifies() {
     let packed = packed("tdx_quote_td15ex", "tdx_quote_td15ex");
     let (quote, until) = verify_at(&packed, OCTOBER_2026).unwrap();
-    let collateral =
+    let (collateral, _) =
         Collateral::from_json(&fixture("tdx/tdx_quote_td15ex_collateral.json")).unwrap();
     assert_eq!(
         (quote.status, until),
