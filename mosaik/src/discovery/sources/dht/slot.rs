@@ -15,10 +15,7 @@ use std::{
     time::Duration,
 };
 
-use aes_gcm::{
-    Aes256Gcm, KeyInit,
-    aead::{Aead, generic_array::GenericArray},
-};
+use aes_gcm::{Aes256Gcm, KeyInit, aead::Aead};
 use chrono::{DateTime, Utc};
 use iroh::{EndpointAddr, RelayUrl, SecretKey, Signature};
 use serde::{Deserialize, Serialize};
@@ -73,9 +70,9 @@ impl DhtSlot {
     /// The records in a value, as far as they are genuine and not expired. `None` if no member has
     /// written it.
     pub(super) fn open(&self, value: &[u8], now: DateTime<Utc>) -> Option<Vec<DhtRecord>> {
-        let (nonce, sealed) = value.split_at_checked(NONCE_BYTES)?;
-        let cipher = Aes256Gcm::new(GenericArray::from_slice(&self.cipher));
-        let plain = cipher.decrypt(GenericArray::from_slice(nonce), sealed).ok()?;
+        let (nonce, sealed) = value.split_first_chunk::<NONCE_BYTES>()?;
+        let cipher = Aes256Gcm::new((&self.cipher).into());
+        let plain = cipher.decrypt(nonce.into(), sealed).ok()?;
 
         let mut records = Vec::new();
         let mut rest = &plain[..];
@@ -96,10 +93,9 @@ impl DhtSlot {
         }
 
         let nonce: [u8; NONCE_BYTES] = random.bytes();
-        let cipher = Aes256Gcm::new(GenericArray::from_slice(&self.cipher));
+        let cipher = Aes256Gcm::new((&self.cipher).into());
         // It fails for 64 GiB and more.
-        let sealed =
-            cipher.encrypt(GenericArray::from_slice(&nonce), &plain[..]).unwrap_or_default();
+        let sealed = cipher.encrypt((&nonce).into(), &plain[..]).unwrap_or_default();
         [&nonce[..], &sealed].concat()
     }
 }
