@@ -1,6 +1,10 @@
 //! A node's readiness: the set of reasons why it should get no traffic yet, or no more.
 
-use std::{collections::BTreeMap, fmt, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    time::Duration,
+};
 
 use tokio::{
     sync::watch,
@@ -55,14 +59,25 @@ struct ReadinessState {
 }
 
 impl ReadinessState {
-    /// Returns the text of a guard's reason, with the id of its group if the node has another of that name.
-    fn text(&self, guard: u64, reason: &UnreadyReason) -> String {
-        let has_namesake = |(title, id): &&(String, GroupId)| {
-            self.groups.values().any(|(other_title, other)| other_title == title && other != id)
-        };
-        match self.groups.get(&guard).filter(has_namesake) {
-            Some((_, id)) => format!("{} (group {})", reason.text, id.short()),
-            None => reason.text.clone(),
+    /// Returns the titles that several groups of this node have.
+    fn shared_titles(&self) -> BTreeSet<&str> {
+        let mut first_ids = BTreeMap::new();
+        let mut shared = BTreeSet::new();
+        for (title, id) in self.groups.values() {
+            if *first_ids.entry(title).or_insert(id) != id {
+                shared.insert(title.as_str());
+            }
+        }
+        shared
+    }
+
+    /// Returns the text of a guard's reason, with the id of its group if that has a shared title.
+    fn text(&self, guard: u64, reason: &UnreadyReason, shared: &BTreeSet<&str>) -> String {
+        match self.groups.get(&guard) {
+            Some((title, id)) if shared.contains(title.as_str()) => {
+                format!("{} (group {})", reason.text, id.short())
+            }
+            _ => reason.text.clone(),
         }
     }
 }
@@ -97,10 +112,15 @@ impl Readiness {
     #[must_use]
     pub fn reasons(&self) -> Vec<String> {
         let state = self.0.borrow();
+        if state.reasons.is_empty() {
+            return Vec::new();
+        }
+
+        let shared = state.shared_titles();
         // Any other reason says more than that of the start-up.
         let is_shown = |id: u64| id != STARTING_ID || state.reasons.len() == 1;
         let shown = state.reasons.iter().filter(|(id, _)| is_shown(**id));
-        shown.map(|(id, reason)| state.text(*id, reason)).collect()
+        shown.map(|(id, reason)| state.text(*id, reason, &shared)).collect()
     }
 
     /// Waits until the node is ready. Cancel safe.
@@ -111,7 +131,9 @@ impl Readiness {
         let mut result = Ok(());
         self.wait_for(|state| {
             result = match state.reasons.iter().find(|(_, reason)| reason.is_final) {
-                Some((id, reason)) => Err(NotReady(state.text(*id, reason))),
+                Some((id, reason)) => {
+                    Err(NotReady(state.text(*id, reason, &state.shared_titles())))
+                }
                 None => Ok(()),
             };
             state.reasons.is_empty() || result.is_err()
