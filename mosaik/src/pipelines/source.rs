@@ -223,7 +223,7 @@ impl Source {
     pub(super) fn report(&self) -> PipelineReport {
         let usage = self.window.usage();
         let waits_for = usage.oldest.and_then(|oldest| match self.stages.get(oldest.stage) {
-            Some(stage) => Some(stage.describe_wait(oldest.error)),
+            Some(stage) => Some(stage.describe_wait(oldest.error, self.is_in_zone())),
             None => self.group.as_ref().map(GroupEnd::describe_wait),
         });
 

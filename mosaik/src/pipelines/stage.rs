@@ -224,12 +224,13 @@ impl StageRunner {
         self.caller.is_in_zone()
     }
 
-    /// Describes what an item waits for here, whose last attempt may have had an error.
-    pub(super) fn describe_wait(&self, error: Option<String>) -> String {
+    /// Describes what an item waits for here, whose last attempt may have had an error. `is_in_zone` is
+    /// true if any step of the pipeline is.
+    pub(super) fn describe_wait(&self, error: Option<String>, is_in_zone: bool) -> String {
         let name = self.caller.name();
         match (self.handlers.lock().outage(), error) {
             (Some(outage), _) => format!("a handler of {name}: {outage}"),
-            (None, Some(_)) if self.is_in_zone() => {
+            (None, Some(_)) if is_in_zone => {
                 format!("a retry of {name}: see the source's log, and the item's receipt")
             }
             // Any peer can read a report.
