@@ -430,8 +430,8 @@ impl SettingsCheck<'_> {
                 gone for good, use `mosaik groups recover`. Nodes with another secret look the same, \
                 so check that they do not run"
             } else {
-                "none of them has a state; start the members that have one, and wait while they apply \
-                their logs. To found the group anew, start enough members without --join-only, and \
+                "none of them has a state yet; wait while they open their logs, or start the members \
+                that have one. If none has, start enough members without --join-only, and \
                 restore a backup if you have one"
             };
             findings.push(Finding::problem(CHECK, text, advice));
