@@ -427,9 +427,14 @@ pub fn file_name(name: &str, id: &GroupId) -> String {
     format!("{}.{}{EXTENSION}", stem(name), id.short())
 }
 
-/// Returns the `ID` of a [`file_name`].
+/// Returns the `NAME` and the `ID` of a [`file_name`].
+fn name_parts(file: &str) -> Option<(&str, &str)> {
+    file.strip_suffix(EXTENSION)?.rsplit_once('.')
+}
+
+/// Returns the group's id in a file's name, unless an operator has chosen another name.
 fn id_in_name(path: &Path) -> Option<&str> {
-    let (_, id) = path.file_name()?.to_str()?.strip_suffix(EXTENSION)?.rsplit_once('.')?;
+    let (_, id) = name_parts(path.file_name()?.to_str()?)?;
     (id.len() == 10 && id.bytes().all(|digit| digit.is_ascii_hexdigit())).then_some(id)
 }
 
@@ -440,15 +445,15 @@ fn file_of<'f>(
     groups: &[&GroupOverview],
     files: &'f [String],
 ) -> Option<&'f String> {
-    let parts = |file: &'f String| file.strip_suffix(EXTENSION)?.rsplit_once('.');
     let stem = |group: &GroupOverview| stem(&name(group));
     let id = group.id.short().to_string();
     let name = stem(group);
 
-    let by_id = files.iter().find(|file| parts(file).is_some_and(|(_, file_id)| file_id == id));
+    let by_id =
+        files.iter().find(|file| name_parts(file).is_some_and(|(_, file_id)| file_id == id));
     let by_name: Vec<_> = files
         .iter()
-        .filter(|file| parts(file).is_some_and(|(file_stem, _)| file_stem == name))
+        .filter(|file| name_parts(file).is_some_and(|(file_stem, _)| file_stem == name))
         .collect();
     let is_unique =
         by_name.len() == 1 && groups.iter().filter(|other| stem(other) == name).count() == 1;
