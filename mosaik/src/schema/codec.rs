@@ -32,7 +32,7 @@ pub enum EncodeError {
 impl EncodeError {
     /// Drops the text of an error that the user's code has returned, within a trust zone. One of the JSON
     /// carrier names only the type, and has dropped the rest itself.
-    pub(crate) fn disclosed(self) -> Self {
+    pub(crate) fn redacted(self) -> Self {
         match self {
             Self::Unreadable(text) if is_confidential() && !text.ends_with(WITHHELD) => {
                 Self::Unreadable(WITHHELD.into())

@@ -32,10 +32,10 @@ impl CodecError {
     }
 
     /// Like [`CodecError::new`], for the error of a [`Datum`]. That of a hand-written one may hold any text.
-    fn disclosed(error: impl Error + Send + Sync + 'static) -> Self {
+    fn redacted(error: impl Error + Send + Sync + 'static) -> Self {
         let any: &dyn Any = &error;
         match any.downcast_ref::<DecodeError>() {
-            Some(error) => Self::new(error.clone().disclosed()),
+            Some(error) => Self::new(error.clone().redacted()),
             None if is_confidential() && !any.is::<EncodeError>() => Self::new(WithheldError),
             None => Self::new(error),
         }
@@ -106,8 +106,8 @@ pub(super) fn name_of<D: Datum>(id: Option<StreamId>) -> (StreamId, Arc<str>) {
 impl<D: Datum> Codec<D> {
     pub(super) fn of_datum() -> Self {
         Self {
-            encode: |item, buf| item.encode_into(buf).map_err(CodecError::disclosed),
-            decode: |bytes| guarded(|| D::decode(bytes).map_err(CodecError::disclosed)),
+            encode: |item, buf| item.encode_into(buf).map_err(CodecError::redacted),
+            decode: |bytes| guarded(|| D::decode(bytes).map_err(CodecError::redacted)),
             zone: None,
             schema: D::schema,
             intent: D::intent,

@@ -79,13 +79,13 @@ impl de::Error for DecodeError {
         let mut text = TruncatingWriter(String::new());
         // An error means that the limit was reached: what fits is kept.
         let _ = write!(text, "{complaint}");
-        Self::Refused(text.0.into()).disclosed()
+        Self::Refused(text.0.into()).redacted()
     }
 }
 
 impl DecodeError {
     /// Drops the type's own text within a trust zone.
-    pub(crate) fn disclosed(self) -> Self {
+    pub(crate) fn redacted(self) -> Self {
         match self {
             Self::Refused(_) if is_confidential() => {
                 Self::Refused(format!("a value does not fit its type {WITHHELD}").into())

@@ -42,14 +42,14 @@ struct FrozenState<M> {
 
 impl<M: StateMachine> FrozenMachine for FrozenState<M> {
     fn encode(&self) -> Result<Bytes, EncodeError> {
-        let snapshot = || self.state.snapshot().map_err(EncodeError::disclosed);
+        let snapshot = || self.state.snapshot().map_err(EncodeError::redacted);
         let encode = || sealed::within(self.zone, || json::as_state(snapshot));
         guarded(encode).unwrap_or(Err(EncodeError::Refused))
     }
 
     fn digest(&self) -> Result<Digest, EncodeError> {
         let digest = || sealed::locally(|| json::as_state(|| M::digest(&self.state)));
-        guarded(digest).unwrap_or(Err(EncodeError::Refused)).map_err(EncodeError::disclosed)
+        guarded(digest).unwrap_or(Err(EncodeError::Refused)).map_err(EncodeError::redacted)
     }
 
     fn deep_copy(&self) -> Option<Box<dyn FrozenMachine>> {

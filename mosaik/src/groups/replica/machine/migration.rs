@@ -50,10 +50,10 @@ impl<M: StateMachine> Migration<M> {
                 host: Arc::new(move || Box::new(MachineHost::new((*start).clone()).in_zone(zone))),
                 convert: Arc::new(move |state| {
                     let state = sealed::within(zone, || Previous::restore(state))
-                        .map_err(|error| error.disclosed().to_string())?;
+                        .map_err(|error| error.redacted().to_string())?;
                     let state = json::as_state(|| convert(state));
                     sealed::within(zone, || json::as_state(|| state.snapshot()))
-                        .map_err(|error| error.disclosed().to_string())
+                        .map_err(|error| error.redacted().to_string())
                 }),
             }
         }));

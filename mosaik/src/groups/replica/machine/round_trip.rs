@@ -16,7 +16,7 @@ const FAULT: &str = "the state was read as another one than was written: check w
 /// alone are not an error, since a hash map may have another order, and an older version's state
 /// another format.
 pub(super) fn restore<M: StateMachine>(bytes: &[u8]) -> Result<M, DecodeError> {
-    let state = M::restore(bytes).map_err(DecodeError::disclosed)?;
+    let state = M::restore(bytes).map_err(DecodeError::redacted)?;
     // A state that cannot be encoded is not compared.
     if guarded(|| is_as_written(&state, bytes)).unwrap_or(true) {
         Ok(state)
