@@ -269,6 +269,7 @@ pub fn pipeline(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `"my-app"` | the network's name unless `--network` gives another; else the package's name |
 /// | `roles(api = 2, mailer)` | functions of which `--role` runs one after `main`, each with the number of nodes that are wanted; else 1. See the guide's chapter on roles |
 /// | `default_env = Args::default_env` | if no role is named: a function from `&Args` to values for `MOSAIK_*` variables that are not set |
+/// | `storage_key = fetch_key` | makes the node confidential: an `async fn` that returns its storage key in a `Result`, and may take a temporary `Network`. See the guide's chapter on confidential services |
 /// | `tags = ["matcher", TAG]` | what the node is tagged with |
 /// | `labels = ["zone=eu", ("rack", rack())]` | what it shows in plain text |
 /// | `offline = true` | uses no service on the internet unless `--offline=false` says otherwise |

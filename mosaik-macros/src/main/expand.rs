@@ -95,6 +95,7 @@ fn program(model: &Model) -> TokenStream {
     let offline = model.offline.iter();
     let data_dir = model.data_dir.iter();
     let log = model.log.iter();
+    let storage_key = model.storage_key.iter();
     let tags = model.tags.iter().map(|tag| match tag {
         Tag::Literal(id) => id.tokens(&model.krate),
         Tag::Expr(expr) => quote!(#expr),
@@ -113,5 +114,6 @@ fn program(model: &Model) -> TokenStream {
             #(.offline(#offline))*
             #(.data_dir(#data_dir))*
             #(.log(#log))*
+            #(.storage_key(#storage_key))*
     }
 }

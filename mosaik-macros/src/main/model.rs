@@ -18,6 +18,7 @@ pub(super) struct Model {
     pub(super) log: Option<LitStr>,
     pub(super) roles: Vec<Role>,
     pub(super) default_env: Option<Expr>,
+    pub(super) storage_key: Option<Expr>,
     pub(super) function: EntryFn,
     /// True if the function can be called as it is.
     pub(super) sound: bool,
@@ -85,6 +86,7 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
         log: input.log,
         roles: read_roles(input.roles, &input.function.sig.ident, errors),
         default_env: input.default_env,
+        storage_key: input.storage_key,
         function: input.function,
         sound,
     }

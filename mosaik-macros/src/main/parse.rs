@@ -36,6 +36,7 @@ const SPEC: Spec = Spec {
         Key::expr("log", LOG),
         Key::names("roles", ROLES),
         Key::expr("default_env", "default_env = Args::default_env"),
+        Key::expr("storage_key", "storage_key = fetch_key"),
         Key::CRATE,
     ],
 };
@@ -52,6 +53,7 @@ pub(super) struct Input {
     pub(super) log: Option<LitStr>,
     pub(super) roles: Vec<(Ident, Option<Expr>)>,
     pub(super) default_env: Option<Expr>,
+    pub(super) storage_key: Option<Expr>,
     pub(super) function: EntryFn,
 }
 
@@ -101,6 +103,7 @@ pub(super) fn parse(
         log,
         roles: options.names("roles").cloned().collect(),
         default_env: options.expr("default_env").cloned(),
+        storage_key: options.expr("storage_key").cloned(),
         function,
     })
 }

@@ -98,7 +98,7 @@ pub mod tickets {}
 #[doc = include_str!("../../docs/links.md")]
 #[doc = include_str!("../../docs/attested.md")]
 #[cfg_attr(
-    not(all(feature = "cca", feature = "snp", feature = "tdx")),
+    not(all(feature = "cca", feature = "download", feature = "snp", feature = "tdx")),
     allow(rustdoc::broken_intra_doc_links)
 )]
 pub mod attested {}
@@ -106,6 +106,11 @@ pub mod attested {}
 #[doc = include_str!("../../docs/links.md")]
 #[doc = include_str!("../../docs/zones.md")]
 pub mod zones {}
+
+#[doc = include_str!("../../docs/links.md")]
+#[doc = include_str!("../../docs/confidential.md")]
+#[cfg_attr(not(feature = "tee"), allow(rustdoc::broken_intra_doc_links))]
+pub mod confidential {}
 
 #[doc = include_str!("../../docs/links.md")]
 #[doc = include_str!("../../docs/testing.md")]

@@ -37,6 +37,9 @@ pub enum ConsoleError {
     /// The token is too short, or has characters that a URL cannot carry.
     #[error("the console's token must be 16 or more letters, digits and characters of -._~")]
     BadToken,
+    /// The node is [confidential](crate::network::NetworkBuilder::confidential).
+    #[error("a confidential node serves no console; run `mosaik console` on another machine")]
+    Confidential,
     /// The address cannot be bound, most often because another process has it.
     #[error("the console cannot listen at {address}: {reason}; choose another address")]
     Bind {

@@ -50,6 +50,11 @@ impl Console {
     /// # Errors
     /// See [`ConsoleError`].
     pub fn serve(network: &Network, config: Config) -> Result<Self, ConsoleError> {
+        // The console reads as the node itself, which needs no key and no ticket.
+        if network.groups().encryption().is_confidential {
+            return Err(ConsoleError::Confidential);
+        }
+
         let (listener, address) = config.bind()?;
         let tasks = network.tasks().child();
 

@@ -239,6 +239,13 @@ impl Discovery {
         self.shared().edit(|entry| entry.remove_tickets_of(class).add_ticket(ticket))
     }
 
+    /// Like [`Discovery::replace_ticket`], with two tickets of one class.
+    #[cfg(feature = "tee")]
+    pub(crate) fn replace_tickets(&self, [one, other]: [Ticket; 2]) -> Result<(), Error> {
+        self.shared()
+            .edit(|entry| entry.remove_tickets_of(one.class).add_ticket(one).add_ticket(other))
+    }
+
     /// Returns the counts of refused input by reason, since the node started.
     pub fn refusals(&self) -> &Refusals {
         self.shared().refusals()

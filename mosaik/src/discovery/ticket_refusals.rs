@@ -18,6 +18,8 @@ pub(crate) struct TicketRefusals {
     counts: Reasons,
     logged: Mutex<BTreeSet<(PeerId, &'static str)>>,
     pub(crate) dry_runs: AccessLog,
+    /// The peers that attestation refuses.
+    pub(crate) attestations: AccessLog,
 }
 
 impl TicketRefusals {

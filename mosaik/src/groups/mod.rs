@@ -108,9 +108,10 @@ pub(crate) use self::{
             CallRecorder, ErasedMachine, FrozenMachine, MachinePanic, ResponseSink, machine_formats,
         },
     },
-    storage::{DirectoryLock, DiskStore},
+    storage::{DirectoryLock, DiskStore, check_storage_key},
     types::{
         config::{DEFAULT_MAX_VOTERS, MAX_COMMAND_BYTES, MAX_TRANSFER_BYTES},
+        encryption::Encryption,
         key::KeyProof,
         log_end::LogEndTracker,
     },

@@ -88,6 +88,13 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         tcp_peers: Vec::new(),
         tcp_fallbacks: Default::default(),
         dry_runs: Vec::new(),
+        attestation: super::AttestationReport {
+            measurements: [("mrtd".into(), "00".into())].into(),
+            policies: [("images".into(), super::PolicyReport { epoch: 1, document: Some(id) })]
+                .into(),
+            collateral_expires: Some(chrono::DateTime::UNIX_EPOCH),
+            ..Default::default()
+        },
         rotations: Vec::from_iter(
             crate::transport::Keyring::new(Some(crate::transport::RotatedKeys::new("new")))
                 .report(Some("group")),

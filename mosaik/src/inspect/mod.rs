@@ -17,6 +17,7 @@
 //! # }
 //! ```
 
+mod attestation;
 mod client;
 mod error;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -33,6 +34,7 @@ use std::sync::Arc;
 pub(crate) use self::server::InspectParts;
 use self::server::InspectServer;
 pub use self::{
+    attestation::{AttestationReport, PolicyReport},
     client::{
         BackupProgress, BackupStage, CollectionUpdate, CollectionView, EntryChange, EntryQuery,
         FieldEntries, GroupCall, LinkSpeed, OutboxItems, Pong, TapMode, TappedDatums,
@@ -49,6 +51,7 @@ pub use self::{
     survey::Survey,
     types::{DeclaredTypes, TypeConflict},
 };
+use crate::schema::declaration::SchemaChoice;
 pub use crate::{
     discovery::roles::RoleReport,
     functions::report::{CallerReport, HandlerReport},
@@ -84,5 +87,14 @@ impl Inspector {
     /// Starts to serve the requests of peers.
     pub(crate) fn start(parts: InspectParts) -> Self {
         Self(InspectServer::start(parts))
+    }
+
+    /// Returns true if this node has a producer, a handler or a member in a zone of this name.
+    pub(crate) fn serves_in_zone(&self, zone: &str) -> bool {
+        let report = self.0.report(SchemaChoice::None);
+        let producers = report.producers.iter().map(|producer| &producer.declaration);
+        let handlers = report.handlers.iter().map(|handler| &handler.declaration);
+        let members = report.members.iter().map(|member| &member.declaration);
+        producers.chain(handlers).chain(members).any(|served| served.zone.as_deref() == Some(zone))
     }
 }

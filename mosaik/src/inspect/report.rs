@@ -8,9 +8,9 @@ use std::{
 use serde::{Deserialize, Serialize};
 
 use super::{
-    BacklogReport, CallerReport, ClientReport, ConsumerReport, Declaration, HandlerReport,
-    MemberHealthReport, MemberReport, OperationReport, OutboxReport, ProducerReport, RoleReport,
-    ServicesReport, SubscriptionReport, TypeReport,
+    AttestationReport, BacklogReport, CallerReport, ClientReport, ConsumerReport, Declaration,
+    HandlerReport, MemberHealthReport, MemberReport, OperationReport, OutboxReport, ProducerReport,
+    RoleReport, ServicesReport, SubscriptionReport, TypeReport,
 };
 use crate::{
     discovery::MAX_ROLES,
@@ -74,6 +74,9 @@ pub struct NodeReport {
     /// most 256.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub tcp_fallbacks: BTreeMap<PeerId, String>,
+    /// Its measurements and policies, and the nodes that its attestation refuses.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub attestation: AttestationReport,
 }
 
 /// The health of a node.
@@ -126,6 +129,8 @@ pub(super) struct ReportExtension {
     operations: BTreeMap<GroupId, OperationReport>,
     #[serde(deserialize_with = "schema::or_default")]
     backlogs: BTreeMap<StreamId, BacklogReport>,
+    #[serde(deserialize_with = "schema::or_default")]
+    attestation: AttestationReport,
 }
 
 /// Reads the values of a producer of the previous release, which sends them only as text.
@@ -204,6 +209,7 @@ impl ReportExtension {
             clients: report.clients.clone(),
             tcp_peers: report.tcp_peers.clone(),
             tcp_fallbacks: report.tcp_fallbacks.clone(),
+            attestation: report.attestation.clone(),
             operations: report
                 .members
                 .iter()
@@ -266,6 +272,7 @@ impl ReportExtension {
             clients: self.clients,
             tcp_peers: self.tcp_peers,
             tcp_fallbacks: self.tcp_fallbacks,
+            attestation: self.attestation,
             ..report
         }
     }
@@ -330,6 +337,9 @@ impl NodeReport {
             + subscriptions * size_of::<SubscriptionReport>()
             + records * size_of::<AccessRecord>()
             + size_of_val(&self.dry_runs[..])
+            + size_of_val(&self.attestation.refusals[..])
+            + (self.attestation.measurements.len() + self.attestation.policies.len())
+                * size_of::<AccessRecord>()
             + size_of_val(&self.pipelines[..])
             + size_of_val(&self.roles[..])
             + stages * size_of::<StageReport>()

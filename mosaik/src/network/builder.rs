@@ -2,15 +2,19 @@
 
 use std::{collections::BTreeSet, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
+use futures::FutureExt;
 use iroh::{RelayMode, SecretKey};
 
-use super::{Network, config::NetworkConfig, error::Error, simulated::SimulatedNode, start::start};
+use super::{
+    Network, confidential::KeySource, config::NetworkConfig, error::Error,
+    simulated::SimulatedNode, start::start,
+};
 use crate::{
     discovery, functions,
     groups::{self, Storage},
     id::{NetworkId, PeerId},
     streams,
-    system::clock::Clock,
+    system::{clock::Clock, encryption::StorageKey},
     tickets::{self, TicketValidator},
     transport::{self, AddressServer, AddressServices, RotatedKeys, sim::SimNet},
 };
@@ -23,6 +27,9 @@ pub struct NetworkBuilder {
     /// The network's name in logs.
     pub(super) name: Option<Arc<str>>,
     pub(super) secret: Option<Vec<u8>>,
+    pub(super) key_source: KeySource,
+    #[cfg(feature = "jwt")]
+    pub(super) policies: Vec<tickets::PolicyDocument>,
     pub(super) sim: Option<SimulatedNode>,
     pub(super) is_unsampled: bool,
 }
@@ -157,8 +164,42 @@ impl NetworkBuilder {
         self
     }
 
-    /// Sets the storage of all groups and collections that name none and are in no trust zone. Default:
-    /// [`Storage::Memory`]. [`Storage::Disk`] needs a [`data_dir`](Self::data_dir).
+    /// [Encrypts](crate::guide::storage#encryption) the data directory and the node's backups. A directory has
+    /// one key for life. It replaces [`confidential`](Self::confidential). Default: no encryption.
+    pub fn with_storage_key(self, key: impl Into<StorageKey>) -> Self {
+        self.with_key_source(KeySource::Given(key.into()))
+    }
+
+    /// Makes the node [confidential](crate::guide::confidential), so that its trust zones can have groups on
+    /// disk and backups. It replaces [`with_storage_key`](Self::with_storage_key).
+    ///
+    /// With a data directory, [`build`](Self::build) first calls `fetch_key`, which must get the storage key
+    /// from a place that the host cannot read or imitate.
+    pub fn confidential<K, E, Fut>(
+        self,
+        fetch_key: impl Fn() -> Fut + Send + Sync + 'static,
+    ) -> Self
+    where
+        Fut: Future<Output = Result<K, E>> + Send + 'static,
+        K: Into<StorageKey>,
+        E: Into<Box<dyn std::error::Error + Send + Sync>>,
+    {
+        let convert = |key: Result<K, E>| key.map(Into::into).map_err(Into::into);
+        self.with_key_source(KeySource::Fetched(Arc::new(move |_| {
+            fetch_key().map(convert).boxed()
+        })))
+    }
+
+    /// Gives a document to the [governed policy](crate::guide::confidential#the-policy) that it names, unless
+    /// the data directory or a peer has a later one.
+    #[cfg(feature = "jwt")]
+    pub fn with_policy(mut self, document: tickets::PolicyDocument) -> Self {
+        self.policies.push(document);
+        self
+    }
+
+    /// Sets the storage of all groups and collections that name none. Those in a trust zone follow it only on a
+    /// confidential node. Default: [`Storage::Memory`]. [`Storage::Disk`] needs a [`data_dir`](Self::data_dir).
     pub fn with_storage(mut self, storage: Storage) -> Self {
         self.config.storage = storage;
         self

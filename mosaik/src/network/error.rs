@@ -76,6 +76,10 @@ pub enum Error {
     /// The groups in the data directory cannot be read, or there is no directory for them.
     #[error(transparent)]
     Storage(#[from] crate::groups::StorageError),
+    /// A [confidential](super::NetworkBuilder::confidential) node's function has not returned a storage key
+    /// within two minutes, or has failed. The data directory was not opened.
+    #[error("the storage key could not be fetched")]
+    StorageKey(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// The data directory, or a file in it, cannot be used. What was in it is unchanged.
     #[error("{}: {reason}{}", path.display(), advice(reason))]
     DataDir {

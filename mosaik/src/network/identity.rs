@@ -7,19 +7,24 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use iroh::SecretKey;
 use tokio::time::{Instant, sleep};
 
 use super::{error::Error, rotations::ROTATIONS_FILE};
 use crate::{
+    groups::{Encryption, check_storage_key},
     system::{
         disk::{self, Disk},
+        encryption::Cipher,
         files, text,
     },
-    util::hex::{array_from_hex, hex},
+    util::hex::{array_from_hex, from_hex, hex},
 };
 
 const KEY_FILE: &str = "node.key";
+/// Begins an encrypted key. The digits of the storage key's fingerprint and of the encryption follow.
+const ENCRYPTED: &str = "encrypted ";
 const START_FILE: &str = "node.start";
 const LOCK_FILE: &str = "node.lock";
 /// The time that a starting node waits for its previous process to unlock the data directory. After
@@ -81,13 +86,20 @@ impl DataDir {
     }
 
     /// The key in the directory; made and written at the first start.
-    pub(super) fn key(&self, generate: impl FnOnce() -> SecretKey) -> Result<SecretKey, Error> {
+    pub(super) fn key(
+        &self,
+        encryption: &Encryption,
+        generate: impl FnOnce() -> SecretKey,
+    ) -> Result<SecretKey, Error> {
         let path = self.path.join(KEY_FILE);
-        match read_key(&path) {
+        match read_key(&path, encryption) {
             Err(Error::DataDir { reason, .. }) if reason.kind() == io::ErrorKind::NotFound => {
+                // A key that is written with the wrong storage key would refuse the right one.
+                check_storage_key(&self.path, encryption)?;
+
                 let key = generate();
                 let failed = |reason| Error::DataDir { path: path.clone(), reason };
-                disk::write_line(&path, &hex(&key.to_bytes())).map_err(failed)?;
+                disk::write_line(&path, &format_key(&key, encryption.cipher())).map_err(failed)?;
                 Ok(key)
             }
             read => read,
@@ -128,12 +140,12 @@ impl DataDir {
 /// Reads the key in a file that a user has named.
 #[cfg(feature = "main")]
 pub(crate) fn read_key_file(path: &Path) -> Result<SecretKey, Error> {
-    read_key(&text::path(path))
+    read_key(&text::path(path), &Encryption::default())
 }
 
 /// Reads a key of 64 hex digits from a file that is not world-accessible. Group access is allowed,
 /// because service managers pass secrets that way, and Kubernetes adds it to a volume's files.
-fn read_key(path: &Path) -> Result<SecretKey, Error> {
+fn read_key(path: &Path, encryption: &Encryption) -> Result<SecretKey, Error> {
     let failed = |reason| Error::DataDir { path: path.to_owned(), reason };
     let wrong = |reason| Error::Key { path: path.to_owned(), reason };
     let file = File::open(path).map_err(failed)?;
@@ -141,7 +153,50 @@ fn read_key(path: &Path) -> Result<SecretKey, Error> {
         return Err(wrong("others can read it: chmod 600 it, and make a new key if they have"));
     }
     let text = text::read(file, text::KEY_FILE_MIB).map_err(failed)?;
-    parse_key(&text).ok_or_else(|| wrong("it does not hold 64 hex digits"))
+
+    let Some(digits) = text::clean(&text).strip_prefix(ENCRYPTED) else {
+        let key = parse_key(&text).ok_or_else(|| wrong("it does not hold 64 hex digits"))?;
+        encryption.check_key(path, None)?;
+        return Ok(key);
+    };
+
+    let damaged = || wrong("it is damaged; put a copy back, or start with an empty data directory");
+    let bytes = from_hex(digits).ok_or_else(damaged)?;
+    let (fingerprint, encrypted) = bytes.split_first_chunk().ok_or_else(damaged)?;
+    encryption.check_key(path, Some(*fingerprint))?;
+    let plain =
+        encryption.cipher().and_then(|cipher| cipher.decrypt(KEY_FILE.as_bytes(), encrypted));
+    Ok(SecretKey::from_bytes(&plain.and_then(|plain| plain.try_into().ok()).ok_or_else(damaged)?))
+}
+
+fn format_key(key: &SecretKey, cipher: Option<&Cipher>) -> String {
+    let Some(cipher) = cipher else { return hex(&key.to_bytes()) };
+    let plain = Bytes::copy_from_slice(&key.to_bytes());
+    let encrypted = cipher.encrypt(KEY_FILE.as_bytes(), &plain.into());
+    format!("{ENCRYPTED}{}{}", hex(&cipher.fingerprint), hex(&encrypted))
+}
+
+/// Fails if a data directory holds anything but files and folders. By a link, the host of a confidential
+/// node could have it read or replace a file of the image.
+pub(crate) fn refuse_links(data_dir: &Path) -> Result<(), Error> {
+    let mut folders = vec![data_dir.to_owned()];
+    while let Some(folder) = folders.pop() {
+        // A folder that cannot be listed is missing, or fails the start when it is opened.
+        for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+            match entry.file_type() {
+                Ok(kind) if kind.is_dir() => folders.push(entry.path()),
+                Ok(kind) if kind.is_file() => {}
+                _ => {
+                    let reason = "a confidential node opens no link or device; remove it";
+                    return Err(Error::DataDir {
+                        path: entry.path(),
+                        reason: io::Error::other(reason),
+                    });
+                }
+            }
+        }
+    }
+    Ok(())
 }
 
 /// Parses the contents of the start time file.
@@ -177,8 +232,10 @@ mod tests {
         {
             let dir = tempfile::tempdir().unwrap();
             let path = dir.path().join("a/b");
-            let first = DataDir::open(&path).unwrap().key(|| key(1)).unwrap();
-            let second = DataDir::open(&path).unwrap().key(|| key(2)).unwrap();
+            let first =
+                DataDir::open(&path).unwrap().key(&Encryption::default(), || key(1)).unwrap();
+            let second =
+                DataDir::open(&path).unwrap().key(&Encryption::default(), || key(2)).unwrap();
             assert_eq!(first.to_bytes(), second.to_bytes());
             let mode = fs::metadata(path.join(KEY_FILE)).unwrap().mode();
             assert_eq!(mode & 0o777, 0o600);
@@ -214,9 +271,9 @@ mod tests {
         {
             let dir = tempfile::tempdir().unwrap();
             let data = DataDir::open(dir.path()).unwrap();
-            data.key(|| key(1)).unwrap();
+            data.key(&Encryption::default(), || key(1)).unwrap();
             fs::set_permissions(dir.path().join(KEY_FILE), Permissions::from_mode(0o660)).unwrap();
-            assert_eq!(data.key(|| key(2)).unwrap().to_bytes(), [1; 32]);
+            assert_eq!(data.key(&Encryption::default(), || key(2)).unwrap().to_bytes(), [1; 32]);
         }
     }
 
@@ -253,12 +310,12 @@ mod tests {
             let dir = tempfile::tempdir().unwrap();
             let data = DataDir::open(dir.path()).unwrap();
             let path = dir.path().join(KEY_FILE);
-            data.key(|| key(1)).unwrap();
+            data.key(&Encryption::default(), || key(1)).unwrap();
             fs::set_permissions(&path, Permissions::from_mode(0o644)).unwrap();
-            assert!(matches!(data.key(|| key(2)), Err(Error::Key { .. })));
+            assert!(matches!(data.key(&Encryption::default(), || key(2)), Err(Error::Key { .. })));
             fs::set_permissions(&path, Permissions::from_mode(0o600)).unwrap();
             fs::write(&path, "not a key").unwrap();
-            assert!(matches!(data.key(|| key(2)), Err(Error::Key { .. })));
+            assert!(matches!(data.key(&Encryption::default(), || key(2)), Err(Error::Key { .. })));
         }
     }
 }

@@ -3,6 +3,7 @@
 mod admission;
 pub(crate) mod build_id;
 mod builder;
+mod confidential;
 mod config;
 #[doc(hidden)]
 pub mod error;
@@ -11,6 +12,8 @@ pub(crate) mod fuzzing;
 mod goodbye;
 mod identity;
 mod local;
+#[cfg(feature = "tee")]
+mod policies;
 mod rotations;
 mod simulated;
 mod start;
@@ -20,6 +23,7 @@ pub(crate) mod tdx;
 #[cfg(feature = "tee")]
 pub(crate) mod tee;
 mod topology;
+mod zones;
 
 use std::{fmt, sync::Arc};
 
@@ -28,8 +32,6 @@ use tokio_util::sync::DropGuard;
 
 #[doc(hidden)]
 pub use self::error::NetworkError;
-#[cfg(feature = "main")]
-pub(crate) use self::identity::read_key_file;
 pub(crate) use self::simulated::SimulatedNode;
 pub use self::{
     builder::NetworkBuilder,
@@ -37,6 +39,11 @@ pub use self::{
     error::Error,
     local::LocalNode,
     topology::{Flow, NodeRoles, Topology},
+};
+#[cfg(feature = "main")]
+pub(crate) use self::{
+    confidential::{FetchError, KeySource},
+    identity::{read_key_file, refuse_links},
 };
 use crate::{
     discovery::Discovery, functions::Functions, groups::Groups, inspect::Inspector,
@@ -47,6 +54,7 @@ pub use crate::{
     discovery::roles::{RoleError, Roles},
     id::{NetworkId, PeerId},
     lifecycle::{DrainGuard, NotReady, Readiness, ReadinessGuard},
+    system::encryption::StorageKey,
     transport::{
         AddressServer, AddressServerError, AddressServices, BindError, CloseReason,
         Config as TransportConfig, ConfigError as TransportConfigError, RotatedKeys,

@@ -11,11 +11,12 @@ use super::{
     config::NetworkConfig,
     error::Error,
     goodbye::Goodbye,
-    identity::DataDir,
+    identity::{DataDir, refuse_links},
     local::LocalNode,
     rotations::RotationRecord,
     simulated::SimulatedNode,
     startup_log::{AddressSummary, DiscoveryMethods},
+    zones::ZoneWatch,
 };
 #[cfg(feature = "prometheus")]
 use crate::telemetry::Exporter;
@@ -23,10 +24,11 @@ use crate::{
     discovery::{self, Discovery, DiscoveryParts, SourceOptions},
     functions::{self, Functions, FunctionsParts},
     groups::{
-        self, DirectoryLock, DiskStore, Groups, GroupsParts, NamedSettings, Storage, StorageError,
+        self, DirectoryLock, DiskStore, Encryption, Groups, GroupsParts, NamedSettings, Storage,
+        StorageError,
     },
     id::NetworkId,
-    inspect::{InspectParts, Inspector},
+    inspect::{AttestationReport, InspectParts, Inspector},
     lifecycle::{Readiness, Shutdown},
     pipelines::Pipelines,
     streams::{self, Streams, StreamsParts},
@@ -34,12 +36,13 @@ use crate::{
     telemetry::{Meters, Sampler},
     tickets::Zones,
     transport::{EndpointOptions, Internet, Keyring, Transport, TransportSetup},
+    util::sync::Mutex,
 };
 
 /// Starts the node that `builder` describes; see [`NetworkBuilder::build`].
 pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
     let restart = builder.sim.is_some().then(|| NetworkBuilder { sim: None, ..builder.clone() });
-    let NetworkBuilder { config, name, secret, sim, is_unsampled } = builder;
+    let NetworkBuilder { config, name, secret, sim, is_unsampled, .. } = builder.clone();
     let name = name.unwrap_or_default();
     let is_secret = check_secret(secret.as_deref());
     let is_private = is_secret || config.rotated_secrets.is_some();
@@ -52,12 +55,13 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
     let settings = SubsystemSettings::resolve(&config, sim.is_some()).await?;
 
     // Lock the data directory, and read what earlier runs have left in it.
-    let data_dir = open_data_dir(&config, sim.as_ref()).await?;
+    let encryption = builder.encryption().await?;
+    let data_dir = open_data_dir(&config, &encryption, sim.as_ref()).await?;
     let rotations = match &data_dir {
         Some(dir) => Some(RotationRecord::open(dir.path(), &keyring, &settings.group_keyrings)?),
         None => None,
     };
-    let node = NodeContext::new(config, network_id, data_dir.as_deref(), sim.as_ref())?;
+    let node = NodeContext::new(config, encryption, network_id, data_dir.as_deref(), sim.as_ref())?;
     let store = node.open_store(data_dir.as_ref(), sim.as_ref()).await?;
 
     // Bind the sockets. The start of discovery is the last step that can fail.
@@ -71,6 +75,8 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
     // Start all that serves peers, before the first connection is accepted.
     let admission = Arc::new(NetworkAdmission::new(discovery.hello()));
     transport.set_admission(admission.clone());
+    #[cfg(feature = "tee")]
+    let tee = node.tee(&discovery, builder.policies, store.clone());
     let subsystems = node.start_subsystems(settings, store, telemetry, &transport, &discovery);
     if !node.config.ticket_validators.is_empty() {
         watch_gate(&node.tasks, &discovery, &transport);
@@ -108,7 +114,7 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
     Ok(Network {
         _leave: Arc::new(node.leaving.cancel_on_drop()),
         #[cfg(feature = "tee")]
-        tee: super::tee::Tee::new(discovery.clone(), node.tasks.clone()),
+        tee,
         name,
         zones: subsystems.zones,
         local,
@@ -204,6 +210,7 @@ impl SubsystemSettings {
 /// Locks the data directory, if the node has one. A simulated disk takes its place.
 async fn open_data_dir(
     config: &NetworkConfig,
+    encryption: &Encryption,
     sim: Option<&SimulatedNode>,
 ) -> Result<Option<Arc<DataDir>>, Error> {
     if sim.and_then(SimulatedNode::disk).is_some() {
@@ -211,7 +218,12 @@ async fn open_data_dir(
     }
 
     match &config.data_dir {
-        Some(path) => Ok(Some(Arc::new(DataDir::open_when_free(path).await?))),
+        Some(path) => {
+            if encryption.is_confidential {
+                refuse_links(path)?;
+            }
+            Ok(Some(Arc::new(DataDir::open_when_free(path).await?)))
+        }
         None if config.storage == Storage::Disk => Err(StorageError::NoDataDir.into()),
         None => Ok(None),
     }
@@ -220,6 +232,10 @@ async fn open_data_dir(
 /// The values that all layers of a starting node share. Its methods are the steps of [`start`].
 struct NodeContext {
     config: NetworkConfig,
+    encryption: Encryption,
+    attestation: Arc<Mutex<AttestationReport>>,
+    #[cfg(feature = "tee")]
+    endorsements: crate::tickets::tee::NodeEndorsements,
     network_id: NetworkId,
     secret_key: SecretKey,
     random: Random,
@@ -249,12 +265,13 @@ impl NodeContext {
     /// simulation.
     fn new(
         config: NetworkConfig,
+        encryption: Encryption,
         network_id: NetworkId,
         data_dir: Option<&DataDir>,
         sim: Option<&SimulatedNode>,
     ) -> Result<Self, Error> {
         let keys = sim.map_or_else(Random::from_system, |sim| sim.net().keys().clone());
-        let secret_key = secret_key(&config, data_dir, &keys)?;
+        let secret_key = secret_key(&config, &encryption, data_dir, &keys)?;
         let random = match sim {
             Some(sim) => sim.net().node_random(secret_key.public()),
             None => keys,
@@ -266,8 +283,15 @@ impl NodeContext {
         let readiness = Readiness::starting();
         let shutdown = Shutdown::new(config.shutdown_timeout, config.shutdown_delay, &readiness);
 
+        let is_confidential = encryption.is_confidential;
+        let attestation = AttestationReport { is_confidential, ..AttestationReport::default() };
+
         Ok(Self {
             config,
+            encryption,
+            attestation: Arc::new(Mutex::new(attestation)),
+            #[cfg(feature = "tee")]
+            endorsements: Default::default(),
             network_id,
             secret_key,
             random,
@@ -289,13 +313,24 @@ impl NodeContext {
         let (disk, path, lock): (Disk, &Path, Arc<DirectoryLock>) = match (simulated_disk, data_dir)
         {
             (Some(disk), _) => (Disk::Simulated(disk), Path::new("/data"), Arc::new(())),
+            (None, Some(data_dir)) if self.encryption.is_confidential => {
+                (Disk::RealWithoutLinks, data_dir.path(), data_dir.clone())
+            }
             (None, Some(data_dir)) => (Disk::Real, data_dir.path(), data_dir.clone()),
             (None, None) => return Ok(None),
         };
 
         let owner = self.secret_key.public();
-        let store =
-            DiskStore::open(disk, path, lock, owner, self.random.clone(), self.tasks.clone());
+        let encryption = self.encryption.clone();
+        let store = DiskStore::open(
+            disk,
+            path,
+            lock,
+            owner,
+            encryption,
+            self.random.clone(),
+            self.tasks.clone(),
+        );
         Ok(Some(store.await?))
     }
 
@@ -354,6 +389,25 @@ impl NodeContext {
         Ok(started?)
     }
 
+    #[cfg(feature = "tee")]
+    fn tee(
+        &self,
+        discovery: &Discovery,
+        given: Vec<crate::tickets::PolicyDocument>,
+        store: Option<DiskStore>,
+    ) -> super::tee::Tee {
+        let epochs = self.encryption.epochs.clone();
+        let has_lasting_key = self.config.secret_key.is_some() || self.config.data_dir.is_some();
+        super::tee::Tee::new(super::tee::TeeParts {
+            discovery: discovery.clone(),
+            tasks: self.tasks.clone(),
+            endorsements: self.endorsements.clone(),
+            policies: super::policies::Policies { given, store, epochs, running: Mutex::default() },
+            report: self.attestation.clone(),
+            is_key_exposed: has_lasting_key && !self.encryption.is_confidential,
+        })
+    }
+
     /// Starts streams, functions, groups and the inspector.
     fn start_subsystems(
         &self,
@@ -408,6 +462,7 @@ impl NodeContext {
             storage: self.config.storage,
             joins_only: self.config.joins_only,
             store,
+            encryption: self.encryption.clone(),
             local: self.secret_key.public(),
             network_id: self.network_id,
             telemetry,
@@ -424,8 +479,19 @@ impl NodeContext {
             groups: groups.clone(),
             pipelines: pipelines.clone(),
             tasks: tasks.clone(),
+            attestation: self.attestation.clone(),
+            #[cfg(feature = "tee")]
+            endorsements: self.endorsements.clone(),
             is_open: self.config.inspection,
         });
+
+        let watch = ZoneWatch {
+            zones: zones.clone(),
+            discovery: discovery.clone(),
+            inspector: inspector.clone(),
+            readiness: self.readiness.clone(),
+        };
+        tasks.spawn("network.zones", watch.run());
 
         Subsystems { tasks, zones, streams, functions, groups, pipelines, inspector }
     }
@@ -521,13 +587,14 @@ fn isolate_from_machine(discovery: &mut discovery::Config) {
 
 fn secret_key(
     config: &NetworkConfig,
+    encryption: &Encryption,
     data_dir: Option<&DataDir>,
     random: &Random,
 ) -> Result<SecretKey, Error> {
     let generate = || SecretKey::from_bytes(&random.bytes());
     match (&config.secret_key, data_dir) {
         (Some(key), _) => Ok(key.clone()),
-        (None, Some(data_dir)) => data_dir.key(generate),
+        (None, Some(data_dir)) => data_dir.key(encryption, generate),
         (None, None) => Ok(generate()),
     }
 }

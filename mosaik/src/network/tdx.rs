@@ -67,7 +67,7 @@ impl NetworkTdxOps<'_> {
     /// # Errors
     /// [`NetworkTdxError`] if the machine makes no quote.
     pub fn ticket(&self) -> Result<Ticket, NetworkTdxError> {
-        Ok(self.tee()?.issue()?.ticket)
+        Ok(self.0.release(&self.tee()?.issue()?))
     }
 
     /// Makes a ticket for this node.
@@ -75,7 +75,7 @@ impl NetworkTdxOps<'_> {
     /// # Errors
     /// [`NetworkTdxError`] if the machine makes no quote, or the date has come already.
     pub fn ticket_with_expiration(&self, until: Expiration) -> Result<Ticket, NetworkTdxError> {
-        Ok(self.tee()?.issue_until(until)?.ticket)
+        Ok(self.0.release(&self.tee()?.issue_until(until)?))
     }
 
     /// Makes a ticket and shows it to the others; it is renewed before it expires.

@@ -1,19 +1,21 @@
 //! Issues and renews the attested ticket of this node.
 
-use std::{sync::Arc, time::Duration};
+use std::{mem, sync::Arc, time::Duration};
 
 use chrono::{DateTime, Utc};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-use super::Network;
+use super::{Network, policies::Policies};
 use crate::{
     discovery::{
         self, Discovery,
         credential::{Expiration, Ticket},
     },
+    inspect::AttestationReport,
     system::{clock::to_delta, tasks::Tasks},
     tickets::tee::{
-        self, Endorsements, EvidenceError, EvidenceSource, MeasurementListing, Platform,
+        self, Endorsements, EvidenceError, EvidenceSource, MeasurementListing, NodeEndorsements,
+        Platform,
     },
     util::{backoff::Backoff, sync::Mutex},
 };
@@ -26,6 +28,9 @@ const EVIDENCE_TIMEOUT: Duration = Duration::from_secs(90);
 /// endorsements and a clock that was set.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The time for which the previous ticket is shown beside a new one. A peer whose clock is behind refuses the
+/// new one at first, for up to the 50 s of drift that records allow, and may remember that for a minute.
+const OVERLAP: Duration = Duration::from_secs(120);
 /// The longest pause between failed renewals.
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(300);
 
@@ -58,24 +63,34 @@ pub enum TeeError {
 /// # }
 /// ```
 #[derive(Clone, derive_more::Debug)]
+#[debug("Tee {{ lifetime: {lifetime:?}, .. }}")]
 pub struct Tee {
-    #[debug(skip)]
     inputs: Arc<Mutex<TicketInputs>>,
-    #[debug(skip)]
-    discovery: Discovery,
-    #[debug(skip)]
-    tasks: Tasks,
+    pub(super) endorsements: NodeEndorsements,
+    pub(super) policies: Arc<Policies>,
+    pub(super) report: Arc<Mutex<AttestationReport>>,
+    pub(super) discovery: Discovery,
+    pub(super) tasks: Tasks,
     lifetime: Duration,
 }
 
+/// The dependencies of a [`Tee`].
+pub(super) struct TeeParts {
+    pub(super) discovery: Discovery,
+    pub(super) tasks: Tasks,
+    pub(super) endorsements: NodeEndorsements,
+    pub(super) policies: Policies,
+    pub(super) report: Arc<Mutex<AttestationReport>>,
+    /// True if the host may know the node's key.
+    pub(super) is_key_exposed: bool,
+}
+
 /// The sources of a node's tickets, shared by all its handles.
-#[derive(Default)]
 struct TicketInputs {
     /// Detected at first use, unless it was set.
     source: Option<Arc<dyn EvidenceSource>>,
-    endorsements: Endorsements,
-    /// Counts the calls of `set_endorsements`.
-    replacements: u64,
+    /// True until the first ticket for a key that the host may know.
+    warns_of_key: bool,
 }
 
 /// A ticket, and the conditions under which it was issued.
@@ -94,8 +109,20 @@ impl Network {
 }
 
 impl Tee {
-    pub(super) fn new(discovery: Discovery, tasks: Tasks) -> Self {
-        Self { inputs: Arc::default(), discovery, tasks, lifetime: LIFETIME }
+    pub(super) fn new(parts: TeeParts) -> Self {
+        let TeeParts { discovery, tasks, endorsements, policies, report, is_key_exposed } = parts;
+        Self {
+            inputs: Arc::new(Mutex::new(TicketInputs {
+                source: None,
+                warns_of_key: is_key_exposed,
+            })),
+            endorsements,
+            policies: Arc::new(policies),
+            report,
+            discovery,
+            tasks,
+            lifetime: LIFETIME,
+        }
     }
 
     /// Sets the lifetime of the tickets that this handle issues. Default: 24 hours.
@@ -113,9 +140,7 @@ impl Tee {
     /// Sets the node's endorsements. Its tickets carry those about its processor, so that peers need none of
     /// their own. Default: none.
     pub fn set_endorsements(&self, endorsements: Endorsements) {
-        let mut inputs = self.inputs.lock();
-        inputs.endorsements = endorsements;
-        inputs.replacements += 1;
+        self.endorsements.replace(endorsements);
     }
 
     /// Returns true if this machine can make evidence. If not, [`ticket`](Self::ticket) fails with the reason.
@@ -146,11 +171,12 @@ impl Tee {
     /// # Errors
     /// [`TeeError::Evidence`] if the machine makes no evidence within 90 s.
     pub async fn ticket(&self) -> Result<Ticket, TeeError> {
-        Ok(self.on_thread(Self::issue).await?.ticket)
+        Ok(self.release(&self.on_thread(Self::issue).await?))
     }
 
     /// Issues a ticket and shows it to peers. The node renews it after two thirds of its lifetime and when the
-    /// endorsements change, until the program removes or replaces it. Cancel safe.
+    /// endorsements change, until the program removes or replaces it. The previous ticket stays for two minutes
+    /// after each renewal. Cancel safe.
     ///
     /// # Errors
     /// [`TeeError::Evidence`] if the machine makes no evidence within 90 s; [`TeeError::Announcement`] if the
@@ -164,8 +190,8 @@ impl Tee {
     }
 
     fn endorsements_version(&self) -> (u64, u64) {
-        let inputs = self.inputs.lock();
-        (inputs.replacements, inputs.endorsements.changes())
+        let (replacements, endorsements) = self.endorsements.get();
+        (replacements, endorsements.changes())
     }
 
     async fn on_thread<T: Send + 'static>(
@@ -191,47 +217,103 @@ impl Tee {
         }
 
         let endorsements_version = self.endorsements_version();
-        let endorsements = self.inputs.lock().endorsements.clone();
+        let (_, endorsements) = self.endorsements.get();
         let ticket =
             tee::issue(&self.discovery.me(), &*self.source(), &endorsements, (issued_at, until))?;
+
         Ok(OwnTicket { ticket, issued_at, endorsements_version })
     }
 
+    /// Returns a ticket that the program or its peers get, and warns once if the host may know the node's key.
+    pub(super) fn release(&self, own: &OwnTicket) -> Ticket {
+        if mem::take(&mut self.inputs.lock().warns_of_key) {
+            tracing::warn!(
+                "this node attests a key that was supplied or stored, and whoever has that key can show its \
+                 ticket on any machine; give #[mosaik::main] a `storage_key`, or run without --secret-key-file \
+                 and --data-dir"
+            );
+        }
+        own.ticket.clone()
+    }
+
     pub(super) fn install(&self, own: OwnTicket) -> Result<(), TeeError> {
-        self.discovery.replace_ticket(own.ticket.clone())?;
-        self.tasks.spawn("tee.renewal", self.clone().renew(own));
+        self.discovery.replace_ticket(self.release(&own))?;
+        self.update_report(&own);
+        self.tasks.spawn("tee.renewal", self.clone().keep_renewing(own));
         Ok(())
     }
 
-    /// Replaces a ticket once, when that is due; the new one has a task of its own.
-    async fn renew(self, own: OwnTicket) {
-        let is_shown =
-            || self.discovery.me().tickets_of(own.ticket.class).any(|shown| *shown == own.ticket);
+    /// Reports a new ticket, and warns if the collateral is about to expire.
+    fn update_report(&self, own: &OwnTicket) {
+        let listing = MeasurementListing::of_ticket(&own.ticket.data);
+        let expires = self.endorsements.get().1.first_expiry();
+
+        let mut report = self.report.lock();
+        report.measurements = listing.map(|listing| listing.digits()).unwrap_or_default();
+        report.collateral_expires = expires;
+        if let Some(date) = report.expiring_collateral(self.discovery.date()) {
+            tracing::warn!(
+                "this node's collateral expires at {date}, and attestation fails from then on; add newer \
+                 endorsements, or check why `refresh` fails"
+            );
+        }
+    }
+
+    /// Replaces the ticket whenever that is due, until the program removes or replaces it.
+    async fn keep_renewing(self, mut own: OwnTicket) {
+        let is_shown = |ticket: &Ticket| self.discovery.me().tickets().contains_key(&ticket.id());
         let interval = (self.lifetime / 30).clamp(MIN_CHECK_INTERVAL, CHECK_INTERVAL);
         let mut backoff = Backoff::new(interval, MAX_RETRY_PAUSE);
         let mut pause = backoff.pause();
+        // The last ticket that peers have had time to accept, and the end of its overlap.
+        let mut previous = None::<(Ticket, Instant)>;
 
-        while is_shown() {
+        while is_shown(&own.ticket) {
             sleep(pause).await;
+            if let Some((ticket, _)) = previous.take_if(|(_, end)| *end <= Instant::now()) {
+                self.discovery.remove_ticket(ticket.id());
+            }
             if !self.is_due(&own) {
                 continue;
             }
 
             let next = self.on_thread(Self::issue).await;
-            if !is_shown() {
-                return;
+            if !is_shown(&own.ticket) {
+                break;
             }
-            let Err(error) = next.and_then(|next| self.install(next)) else { return };
-            pause = backoff.pause();
-            tracing::warn!(
-                "the node's attested ticket was not renewed: {error}; next attempt in {pause:.0?}"
-            );
+            let kept = previous.as_ref().map_or(&own.ticket, |(ticket, _)| ticket).clone();
+            match next.and_then(|next| self.show_beside(next, &kept)) {
+                Ok(next) => {
+                    previous.get_or_insert((kept, Instant::now() + OVERLAP.min(self.lifetime / 3)));
+                    own = next;
+                    backoff = Backoff::new(interval, MAX_RETRY_PAUSE);
+                    pause = backoff.pause();
+                }
+                Err(error) => {
+                    pause = backoff.pause();
+                    tracing::warn!(
+                        "the node's attested ticket was not renewed: {error}; next attempt in {pause:.0?}"
+                    );
+                }
+            }
         }
+
+        if let Some((ticket, _)) = previous {
+            self.discovery.remove_ticket(ticket.id());
+        }
+    }
+
+    /// Shows a new ticket beside `kept`, or alone if both do not fit.
+    fn show_beside(&self, next: OwnTicket, kept: &Ticket) -> Result<OwnTicket, TeeError> {
+        let both = self.discovery.replace_tickets([kept.clone(), next.ticket.clone()]);
+        both.or_else(|_| self.discovery.replace_ticket(next.ticket.clone()))?;
+        self.update_report(&next);
+        Ok(next)
     }
 
     fn is_due(&self, own: &OwnTicket) -> bool {
         // A clock that was set back makes the age negative; peers refuse a ticket from the future.
         let age = (self.discovery.date() - own.issued_at).to_std().unwrap_or(Duration::MAX);
-        age >= self.lifetime / 3 * 2 || own.endorsements_version != self.endorsements_version()
+        age > self.lifetime / 3 * 2 || own.endorsements_version != self.endorsements_version()
     }
 }

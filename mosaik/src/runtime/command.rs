@@ -46,8 +46,10 @@ pub mod text {
 
 /// Variables that describe one particular node. An observer ignores them: with a service's key it
 /// would take that service's place in the network.
-const OF_ONE_NODE: [&str; 12] = [
+const OF_ONE_NODE: [&str; 14] = [
     "MOSAIK_SECRET_KEY_FILE",
+    "MOSAIK_STORAGE_KEY_FILE",
+    "MOSAIK_POLICY_FILE",
     "MOSAIK_DATA_DIR",
     "MOSAIK_STORAGE",
     "MOSAIK_BIND",
@@ -102,7 +104,7 @@ pub fn log_warnings() {
 }
 
 /// The flags of the network, as they were given.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct NetworkFlags(MosaikFlags);
 
 /// The settings of the command's node.
@@ -110,6 +112,14 @@ pub struct NetworkFlags(MosaikFlags);
 pub struct NodeSettings(ProgramSettings);
 
 impl NetworkFlags {
+    /// Reads the key of `--storage-key-file` or of its variable.
+    ///
+    /// # Errors
+    /// If the file holds no key.
+    pub fn storage_key(&self) -> anyhow::Result<Option<network::StorageKey>> {
+        Ok(super::settings::storage_key(&self.0)?)
+    }
+
     /// Reads the environment and the files that the flags name, and starts logging.
     ///
     /// # Errors

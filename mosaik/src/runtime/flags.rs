@@ -215,6 +215,17 @@ pub(crate) struct MosaikFlags {
     #[arg(long, id = "mosaik-storage", value_name = "KIND", value_parser = parsed::<Storage>)]
     pub(crate) storage: Option<Storage>,
 
+    /// File with the key that encrypts the data directory and backups, 64 hexadecimal digits; older
+    /// keys on further lines only open backups [env: MOSAIK_STORAGE_KEY_FILE]
+    #[arg(long, id = "mosaik-storage-key-file", value_name = "FILE")]
+    pub(crate) storage_key_file: Option<PathBuf>,
+
+    /// File with a signed document for a governed policy; may be repeated [env: MOSAIK_POLICY_FILE,
+    /// separated by commas]
+    #[cfg(feature = "jwt")]
+    #[arg(long, id = "mosaik-policy-file", value_name = "FILE")]
+    pub(crate) policy_file: Vec<PathBuf>,
+
     /// Group or collection that stays unready and takes no command until it is restored; may be
     /// repeated [env: MOSAIK_AWAIT_RESTORE, separated by commas]
     #[arg(long, id = "mosaik-await-restore", value_name = "GROUP", value_parser = parsed::<String>)]

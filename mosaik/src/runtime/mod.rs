@@ -36,6 +36,8 @@ mod settings;
 mod signals;
 #[cfg(feature = "main")]
 mod start;
+#[cfg(feature = "main")]
+mod storage_key;
 #[cfg(all(feature = "main", unix))]
 mod systemd;
 pub mod testing;
@@ -50,5 +52,6 @@ pub mod main {
         program::Program,
         roles::{RoleFunction, RoleFunctions, run_with_roles},
         start::{NoArgs, run, run_with_args, run_with_network},
+        storage_key::KeyFunction,
     };
 }

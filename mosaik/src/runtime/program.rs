@@ -1,10 +1,12 @@
 //! The options of the `#[mosaik::main(…)]` attribute.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, sync::Arc};
 
+use super::storage_key::KeyFunction;
 use crate::{
     discovery::{Label, Roles},
     id::Tag,
+    network::KeySource,
 };
 
 /// A program that is a node, as its attribute describes it.
@@ -19,6 +21,8 @@ pub struct Program {
     pub(super) offline: bool,
     pub(super) data_dir: Option<PathBuf>,
     pub(super) log: Option<&'static str>,
+    /// It is set if the program's nodes are confidential.
+    pub(super) storage_key: Option<KeySource>,
 }
 
 impl Program {
@@ -34,6 +38,7 @@ impl Program {
             offline: false,
             data_dir: None,
             log: None,
+            storage_key: None,
         }
     }
 
@@ -79,7 +84,14 @@ impl Program {
         self
     }
 
-    /// Sets the log filter. A flag or the environment overrides it.
+    /// Makes the node confidential, with a storage key from this function.
+    #[must_use]
+    pub fn storage_key<Parameters>(mut self, function: impl KeyFunction<Parameters>) -> Self {
+        self.storage_key = Some(KeySource::Fetched(Arc::new(move |node| function.fetch(node))));
+        self
+    }
+
+    /// Sets the log filter. A flag or the environment overrides it, unless the node is confidential.
     #[must_use]
     pub fn log(mut self, filter: &'static str) -> Self {
         self.log = Some(filter);

@@ -147,6 +147,8 @@ impl Declaration {
     pub const UNREADABLE: &str = "unreadable";
     /// The option that says why the latest snapshot of a group's member cannot be restored.
     pub const UNRESTORABLE: &str = "unrestorable";
+    /// The option of a group whose zone has [operators](crate::tickets::TrustZone::operators).
+    pub const OPERATORS: &str = "operators";
 
     /// Returns the intent, or else the first digits of the id.
     #[must_use]

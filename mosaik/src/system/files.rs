@@ -23,6 +23,10 @@ mod system {
         options
     }
 
+    pub(crate) fn follow_no_link(options: &mut OpenOptions) {
+        options.custom_flags(rustix::fs::OFlags::NOFOLLOW.bits().cast_signed());
+    }
+
     /// Returns true if the file's mode has none of these bits.
     pub(crate) fn is_without(file: &File, bits: u32) -> io::Result<bool> {
         Ok(file.metadata()?.mode() & bits == 0)
@@ -44,6 +48,8 @@ mod system {
         OpenOptions::new()
     }
 
+    pub(crate) fn follow_no_link(_: &mut OpenOptions) {}
+
     pub(crate) fn is_without(_: &File, _: u32) -> io::Result<bool> {
         Ok(true)
     }
@@ -53,7 +59,7 @@ mod system {
     }
 }
 
-pub(crate) use system::{is_without, options, sync_dir};
+pub(crate) use system::{follow_no_link, is_without, options, sync_dir};
 
 /// Makes a directory, and those above it that are missing.
 pub(crate) fn create_dir(path: &Path) -> io::Result<()> {

@@ -1,8 +1,9 @@
-//! A node's access to its machine: time, randomness, tasks, the disk, files, panics, text and
-//! HTTP sockets. Tests replace the first four.
+//! A node's access to its machine: time, randomness, tasks, the disk, files, encryption, panics,
+//! text and HTTP sockets. Tests replace the first four.
 
 pub(crate) mod clock;
 pub(crate) mod disk;
+pub(crate) mod encryption;
 pub(crate) mod files;
 #[cfg(any(feature = "console", feature = "prometheus"))]
 pub(crate) mod http;

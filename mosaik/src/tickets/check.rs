@@ -16,13 +16,60 @@ use crate::{
     system::clock::Clock,
 };
 
-/// Checks a peer's tickets at the date `now`. All validators must pass, and the verdict holds until
-/// the earliest expiration. With no validators, every peer passes.
+/// Checks a peer's tickets at the date `now`, and records a refusal. All validators must pass, and the
+/// verdict holds until the earliest expiration. With no validators, every peer passes.
 pub(crate) fn check_peer(
     validators: &[Arc<dyn TicketValidator>],
     peer: &PeerEntry,
     now: DateTime<Utc>,
     refusals: &TicketRefusals,
+) -> Verdict {
+    check_all(validators, peer, now, |validator, verdict| {
+        let failure = (verdict == Verdict::Invalid).then(|| reason(validator, peer));
+        if validator.__is_dry_run() {
+            return refusals.on_dry_run(peer.id(), &validator.name(), failure);
+        }
+
+        if let Some(reason) = failure {
+            refusals.add(peer.id(), &validator.name(), reason);
+        }
+        let is_news = failure.is_some() || refusals.attestations.contains(peer.id());
+        if is_news && verdict != Verdict::Pending && is_attestation(validator) {
+            refusals.attestations.record(*peer.id(), &validator.name(), failure);
+        }
+    })
+}
+
+/// Like [`check_peer`], and records nothing. At another date than the present, a reason would mislead.
+pub(crate) fn verdict_at(
+    validators: &[Arc<dyn TicketValidator>],
+    peer: &PeerEntry,
+    date: DateTime<Utc>,
+) -> Verdict {
+    check_all(validators, peer, date, |_, _| {})
+}
+
+/// Returns the reason why a peer fails these validators, if it does. It records nothing.
+pub(crate) fn refusal_of(
+    validators: &[Arc<dyn TicketValidator>],
+    peer: &PeerEntry,
+    now: DateTime<Utc>,
+) -> Option<&'static str> {
+    let mut refusal = None;
+    check_all(validators, peer, now, |validator, verdict| {
+        if verdict == Verdict::Invalid && !validator.__is_dry_run() {
+            refusal = Some(reason(validator, peer));
+        }
+    });
+    refusal
+}
+
+/// Passes the verdict of each validator to `observe`, up to the first that refuses.
+fn check_all(
+    validators: &[Arc<dyn TicketValidator>],
+    peer: &PeerEntry,
+    now: DateTime<Utc>,
+    mut observe: impl FnMut(&dyn TicketValidator, Verdict),
 ) -> Verdict {
     let mut verdict = Verdict::Valid(Expiration::Never);
     if validators.is_empty() {
@@ -31,15 +78,11 @@ pub(crate) fn check_peer(
 
     let _date = Clock::fixed(now).set_for_thread();
     for validator in validators {
-        match (check_one(&**validator, peer, now), verdict) {
-            (found, _) if validator.__is_dry_run() => {
-                let failure = matches!(found, Verdict::Invalid).then(|| reason(&**validator, peer));
-                refusals.on_dry_run(peer.id(), &validator.name(), failure);
-            }
-            (Verdict::Invalid, _) => {
-                refusals.add(peer.id(), &validator.name(), reason(&**validator, peer));
-                return Verdict::Invalid;
-            }
+        let found = check_one(&**validator, peer, now);
+        observe(&**validator, found);
+        match (found, verdict) {
+            _ if validator.__is_dry_run() => {}
+            (Verdict::Invalid, _) => return Verdict::Invalid,
             (Verdict::Valid(until), Verdict::Valid(earliest)) => {
                 verdict = Verdict::Valid(until.min(earliest));
             }
@@ -49,12 +92,35 @@ pub(crate) fn check_peer(
     verdict
 }
 
+/// Returns true if measurements are part of these validators' signatures, unlike those of a governed policy.
+pub(crate) fn pins_measurements(validators: &[Arc<dyn TicketValidator>]) -> bool {
+    validators.iter().any(|validator| match validator.alternatives() {
+        Some(alternatives) => pins_measurements(alternatives),
+        None => is_attestation(&**validator) && validator.__second_class().is_none(),
+    })
+}
+
+/// Returns true if the validator verifies a processor's evidence.
+fn is_attestation(validator: &dyn TicketValidator) -> bool {
+    #[cfg(feature = "tee")]
+    if super::tee::Platform::ALL.iter().any(|platform| platform.ticket_class() == validator.class())
+    {
+        return true;
+    }
+    validator.alternatives().into_iter().flatten().any(|other| is_attestation(&**other))
+}
+
 /// Returns true if the peer has announced tickets for these validators that have not arrived.
 pub(crate) fn are_lacking(validators: &[Arc<dyn TicketValidator>], peer: &PeerEntry) -> bool {
     validators.iter().any(|validator| match validator.alternatives() {
         Some(alternatives) => are_lacking(alternatives, peer),
-        None => peer.lacks_tickets_of(validator.class()),
+        None => is_lacking(&**validator, peer),
     })
+}
+
+fn is_lacking(validator: &dyn TicketValidator, peer: &PeerEntry) -> bool {
+    let mut classes = [validator.class()].into_iter().chain(validator.__second_class());
+    classes.any(|class| peer.lacks_tickets_of(class))
 }
 
 fn check_one(validator: &dyn TicketValidator, peer: &PeerEntry, now: DateTime<Utc>) -> Verdict {
@@ -64,7 +130,7 @@ fn check_one(validator: &dyn TicketValidator, peer: &PeerEntry, now: DateTime<Ut
 
     match latest_expiration(validator, peer) {
         Some(until) if !until.is_expired_at(now) => Verdict::Valid(until),
-        _ if peer.lacks_tickets_of(validator.class()) => Verdict::Pending,
+        _ if is_lacking(validator, peer) => Verdict::Pending,
         _ => Verdict::Invalid,
     }
 }

@@ -4,7 +4,8 @@ use chrono::DateTime;
 use iroh::SecretKey;
 
 use super::{
-    EdDsaSigningKey, Expiration, JwkSet, Jwt, JwtTicketBuilder, SharedKey, TicketValidator,
+    EdDsaSigningKey, Expiration, JwkSet, Jwt, JwtTicketBuilder, PolicyDocument, SharedKey,
+    TicketValidator,
 };
 use crate::{discovery::PeerEntry, test_hooks::decoder::Decoder};
 
@@ -51,5 +52,19 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         Decoder::new("tickets/shared-key", |bytes| shared().validate(bytes, &peer()).is_ok())
             .sample(shared().issue(peer().id(), Expiration::Never).data.to_vec());
 
-    vec![tokens, sets, keyed]
+    let image = "ab".repeat(48);
+    let rules = format!(
+        r#"{{"policy":"images","epoch":2,"tdx":{{"images":[{{"mrtd":"{image}"}}],"statuses":["OutOfDate"]}},
+        "snp":{{"images":["{image}"],"min_tcb":{{"snp":8}}}}}}"#
+    );
+    let documents = Decoder::new("tickets/policy-document", |bytes| {
+        std::str::from_utf8(bytes).is_ok_and(|text| text.parse::<PolicyDocument>().is_ok())
+    })
+    .sample(
+        PolicyDocument::sign(&rules, key())
+            .map(|document| document.to_string())
+            .unwrap_or_default(),
+    );
+
+    vec![tokens, sets, keyed, documents]
 }

@@ -5,10 +5,11 @@
 //! validators, a peer must pass all. The [guide](crate::guide::tickets) explains when tickets are
 //! checked, and how to write a [`TicketValidator`].
 
-#[cfg(any(feature = "jwt", feature = "tee"))]
+#[cfg(feature = "jwt")]
 mod cache;
 mod check;
 mod dry_run;
+mod epochs;
 #[cfg(all(feature = "jwt", any(test, feature = "fuzzing")))]
 pub(crate) mod fuzzing;
 #[cfg(feature = "jwt")]
@@ -26,10 +27,13 @@ pub use chrono::Duration as ChronoDuration;
 #[doc(hidden)]
 pub use chrono::Duration;
 
+#[cfg(feature = "tee")]
+pub(crate) use self::jwt::policy::is_symmetric;
 #[cfg(feature = "jwt")]
 pub use self::jwt::{
     EdDsa, EdDsaSigningKey, Es256, Es256SigningKey, Es384, Es384SigningKey, Hs256, Hs384, Hs512,
     JwkSet, Jwt, JwtAlgorithm, JwtKeyError, JwtTicketBuilder, SigningKey, VerifyingKey,
+    policy::{PolicyDocument, PolicyError},
 };
 #[cfg(feature = "cca")]
 pub use self::tee::cca::Cca;
@@ -38,8 +42,10 @@ pub use self::tee::snp::Snp;
 #[cfg(feature = "tdx")]
 pub use self::tee::tdx::Tdx;
 pub(crate) use self::{
-    check::{are_lacking, check_peer},
+    check::{are_lacking, check_peer, pins_measurements, refusal_of, verdict_at},
+    epochs::{EpochsByName, PolicyEpochs},
     validator::required,
+    zone::{other_policy, policy_tags},
 };
 pub use self::{
     dry_run::DryRun,

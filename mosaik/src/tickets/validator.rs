@@ -93,6 +93,12 @@ pub trait TicketValidator: Send + Sync + 'static {
         None
     }
 
+    /// A further class of tickets that one of the `alternatives` reads, and so waits for.
+    #[doc(hidden)]
+    fn __second_class(&self) -> Option<TicketClass> {
+        None
+    }
+
     /// Returns true within a `DryRun`.
     #[doc(hidden)]
     fn __is_dry_run(&self) -> bool {

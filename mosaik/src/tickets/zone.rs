@@ -6,13 +6,15 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use super::{InvalidTicket, TicketValidator, required};
+use tokio::sync::watch;
+
+use super::{InvalidTicket, TicketValidator, pins_measurements, required};
 use crate::{
     discovery::{
-        PeerEntry,
+        Catalog, PeerEntry,
         credential::{Expiration, TicketClass},
     },
-    id::UniqueId,
+    id::{Tag, UniqueId},
     schema::{
         Datum,
         sealed::{Sealed, ZoneLabel},
@@ -56,6 +58,8 @@ pub struct TrustZone {
     name: Arc<str>,
     /// The requirements, each a list of alternatives of which one must pass.
     requirements: Vec<Vec<Arc<dyn TicketValidator>>>,
+    /// A peer that passes any of these is an operator.
+    operators: Vec<Arc<dyn TicketValidator>>,
     /// Computed once: each sealed value needs it.
     #[debug(skip)]
     label: OnceLock<&'static ZoneLabel>,
@@ -65,7 +69,12 @@ impl TrustZone {
     /// A zone of this name, which admits no peer yet.
     #[must_use]
     pub fn new(name: impl Into<Arc<str>>) -> Self {
-        Self { name: name.into(), requirements: Vec::new(), label: OnceLock::new() }
+        Self {
+            name: name.into(),
+            requirements: Vec::new(),
+            operators: Vec::new(),
+            label: OnceLock::new(),
+        }
     }
 
     /// Admits only peers with a ticket that passes this validator. Each call adds a requirement.
@@ -84,6 +93,14 @@ impl TrustZone {
             None => return self.require(validator),
         }
         self.label.take();
+        self
+    }
+
+    /// Lets a peer that passes this validator [operate](crate::guide::confidential#operators) the zone's
+    /// groups, without access to their values. Each call admits further operators. The zone's ids stay.
+    #[must_use]
+    pub fn operators(mut self, validator: impl TicketValidator) -> Self {
+        self.operators.push(required(validator));
         self
     }
 
@@ -117,6 +134,23 @@ impl TrustZone {
         })
     }
 
+    /// Returns the validator of the zone's operators, if it has any.
+    pub(crate) fn operator_validator(&self) -> Option<Arc<dyn TicketValidator>> {
+        let zone = format!("{}, for operators", self.name).into();
+        let alternatives = self.operators.clone();
+        (!alternatives.is_empty())
+            .then(|| Arc::new(ZoneRequirement { zone, alternatives }) as Arc<_>)
+    }
+
+    /// Returns true if one is a clone of the other.
+    fn is_same(&self, other: &Self) -> bool {
+        let addresses = |zone: &Self| {
+            let validators = zone.requirements.iter().flatten().chain(&zone.operators);
+            Vec::from_iter(validators.map(|validator| Arc::as_ptr(validator).cast::<()>()))
+        };
+        self.digest() == other.digest() && addresses(self) == addresses(other)
+    }
+
     /// Returns one validator for each requirement.
     pub(crate) fn validators(&self) -> Vec<Arc<dyn TicketValidator>> {
         let requirement = |alternatives: &Vec<_>| -> Arc<dyn TicketValidator> {
@@ -142,6 +176,40 @@ fn digest_of(alternatives: &[Arc<dyn TicketValidator>]) -> UniqueId {
         alternatives.iter().map(|validator| validator.signature()).collect();
     signatures.sort_unstable();
     UniqueId::from_parts(&signatures)
+}
+
+/// Returns the tags by which a node shows that it pins measurements in a zone of this name, and by which policy.
+pub(crate) fn policy_tags(zone: &ZoneLabel) -> [Tag; 2] {
+    let name = UniqueId::hash_str("mosaik attested zone").derive(&zone.name);
+    [name, name.derive(zone.digest)]
+}
+
+/// Returns the reason to stay out of a zone that pins measurements, if the first node to have one of its name
+/// has another policy. Measurements that a program reads from its machine differ like that, by no intent of
+/// its author.
+pub(crate) fn other_policy(
+    zone: &ZoneLabel,
+    validators: &[Arc<dyn TicketValidator>],
+    catalog: &Catalog,
+) -> Option<String> {
+    if !pins_measurements(validators) {
+        return None;
+    }
+
+    let [name, policy] = policy_tags(zone);
+    let order = |record: &PeerEntry| (record.started_at(), *record.id());
+    let first = catalog
+        .peers()
+        .filter(|peer| peer.tags().contains(&name))
+        .min_by_key(|peer| order(peer))?;
+    (order(first) < order(catalog.local()) && !first.tags().contains(&policy)).then(|| {
+        format!(
+            "the zone \"{}\" has another policy on {}, which started first; if their measurements differ, \
+             allow both by a governed policy, and otherwise stop the nodes of the earlier policy",
+            zone.name,
+            first.id().fmt_short()
+        )
+    })
 }
 
 /// Several validators, one of which must pass.
@@ -231,14 +299,25 @@ struct ZoneTable {
     by_name: BTreeMap<Arc<str>, TrustZone>,
     /// All zones that were defined or used, by digest, for the metric.
     labels: BTreeMap<UniqueId, &'static ZoneLabel>,
+    /// The zones that something was built with, by digest.
+    entered: watch::Sender<BTreeMap<UniqueId, TrustZone>>,
 }
 
 impl Zones {
     /// Defines a zone for everything that is built with its name from now on. It replaces an
-    /// earlier zone of that name.
+    /// earlier zone of that name, with a warning if that is in use: what was built keeps its policy.
     pub fn define(&self, zone: TrustZone) {
         let label = zone.label();
         let mut table = self.0.lock();
+        let is_replaced = |used: &TrustZone| used.name == zone.name && !used.is_same(&zone);
+        if table.entered.borrow().values().any(is_replaced) {
+            tracing::warn!(
+                "the zone \"{}\" is defined again, but what was built with it keeps the earlier policy; to \
+                 change a policy while the node runs, use `network.tee().governed(..)`",
+                zone.name
+            );
+        }
+
         table.labels.insert(label.digest, label);
         table.by_name.insert(zone.name.clone(), zone);
     }
@@ -253,6 +332,11 @@ impl Zones {
     #[cfg(feature = "axum")]
     pub(crate) fn is_empty(&self) -> bool {
         self.0.lock().labels.is_empty()
+    }
+
+    /// Returns the zones that something was built with, by their digests.
+    pub(crate) fn entered(&self) -> watch::Receiver<BTreeMap<UniqueId, TrustZone>> {
+        self.0.lock().entered.subscribe()
     }
 
     /// Counts what is declassified, for as long as the node holds the zones.
@@ -278,7 +362,11 @@ impl Zones {
         }
 
         let label = zone.label();
-        self.0.lock().labels.insert(label.digest, label);
+        let mut table = self.0.lock();
+        table.labels.insert(label.digest, label);
+        table
+            .entered
+            .send_if_modified(|entered| entered.insert(label.digest, zone.clone()).is_none());
         zone
     }
 }

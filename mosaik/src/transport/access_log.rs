@@ -53,6 +53,10 @@ impl AccessLog {
         is_new
     }
 
+    pub(crate) fn contains(&self, peer: &PeerId) -> bool {
+        self.0.lock().range((*peer, String::new())..).next().is_some_and(|(key, _)| key.0 == *peer)
+    }
+
     pub(crate) fn records(&self) -> Vec<AccessRecord> {
         let records = self.0.lock().clone().into_iter();
         records

@@ -95,8 +95,11 @@ fn each_example_is_a_part_of_a_test() {
         if blocks.peek().is_none() || name == "tutorial" {
             continue;
         }
-        let suite =
-            if matches!(name.as_str(), "attested" | "zones") { "extended" } else { "basic" };
+        let suite = if matches!(name.as_str(), "attested" | "confidential" | "zones") {
+            "extended"
+        } else {
+            "basic"
+        };
         let test = format!("tests/{suite}/guide/{name}.rs");
         let sources = match name.as_str() {
             "getting-started" => vec!["examples/getting-started.rs"],

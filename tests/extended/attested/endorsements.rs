@@ -44,6 +44,50 @@ fn bare_quote() -> PeerTicket {
 }
 
 #[test]
+fn damaged_vcek_gives_way_to_the_next_download() {
+    let shown = Guest { has_table: false, ..Guest::default() }.peer(DAY);
+    let whole = Guest::default().certificate();
+
+    // The store's order of two such certificates follows from their hashes.
+    for at in whole.len() - 4..whole.len() {
+        let (store, mut damaged) = (Endorsements::new(), whole.clone());
+        damaged[at] ^= 1;
+        [snp::issuer(), damaged].iter().for_each(|file| store.add(file).unwrap());
+
+        let validator = Guest::validator().with_endorsements(store.clone());
+        simulate(0, async |_| {
+            assert_eq!(check_ticket_now(&validator, &shown), Err("signature"));
+            store.refresh(&Manufacturer(Some(0))).await.unwrap();
+            assert_eq!(check_ticket_now(&validator, &shown), until_day(1));
+        });
+    }
+}
+
+#[test]
+fn damaged_revocation_list_is_fetched_again_at_the_next_refresh() {
+    struct Damaging;
+    impl EndorsementSource for Damaging {
+        async fn fetch(
+            &self,
+            _: &EndorsementRequest,
+        ) -> Result<Vec<u8>, Box<dyn Error + Send + Sync>> {
+            let mut list = snp::root_revocations(true, Validity::around(day(1)));
+            *list.last_mut().unwrap() ^= 1;
+            Ok(list)
+        }
+    }
+
+    let (store, shown) = (Endorsements::new(), Guest::default().peer(DAY));
+    store.add(&snp::root_revocations(false, Validity::around(day(0)))).unwrap();
+    let validator = Guest::validator().with_endorsements(store.clone());
+    simulate(0, async |_| {
+        assert_eq!(store.refresh(&Damaging).await.unwrap(), 1);
+        assert_eq!(check_ticket_now(&validator, &shown), until_day(1));
+        assert_eq!(store.refresh(&Manufacturer(Some(1))).await.unwrap(), 1);
+    });
+}
+
+#[test]
 fn missing_and_newer_collateral_is_fetched() {
     let (store, shown) = (Endorsements::new(), bare_quote());
     let validator = Domain::validator().with_endorsements(store.clone());

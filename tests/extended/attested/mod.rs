@@ -2,6 +2,7 @@
 
 mod any_platform;
 mod cca;
+mod download;
 mod endorsements;
 mod node;
 mod processes;

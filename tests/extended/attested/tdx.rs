@@ -51,6 +51,22 @@ fn old_firmware_passes_only_by_option_and_until_its_grace_ends() {
 }
 
 #[test]
+fn grace_of_old_firmware_counts_from_the_first_update_that_it_lacks() {
+    let validity = Validity { from: day(-450), until: day(30) };
+    let collateral = TcbEvaluation { validity, updates: vec![day(-85), day(-5)], ..around(0) };
+    let graceful = Domain::validator().allow_out_of_date_for(90 * DAY);
+
+    let check = |firmware| {
+        let machine = Domain { firmware, ..carrying(collateral.clone()) };
+        let shown = machine.peer(20 * DAY);
+        (check_ticket(&Domain::validator(), &shown), check_ticket(&graceful, &shown))
+    };
+    assert_eq!(check(0), (Err("tcb_status"), until_day(5)));
+    assert_eq!(check(1), (Err("tcb_status"), until_day(20)));
+    assert_eq!(check(2), (until_day(20), until_day(20)));
+}
+
+#[test]
 fn advisories_are_allowed_or_rejected_by_id() {
     let shown = carrying(TcbEvaluation { advisories: vec!["SA-1", "SA-2"], ..around(0) }).peer(DAY);
     assert_eq!(check_ticket(&Domain::validator().reject_advisory("sa-2"), &shown), Err("advisory"));

@@ -3,4 +3,5 @@
 #![allow(dead_code, reason = "some examples only compile")]
 
 mod attested;
+mod confidential;
 mod zones;

@@ -16,6 +16,7 @@ use tempfile::TempDir;
 
 mod backups;
 mod changes;
+mod encrypted;
 mod failing;
 mod formats;
 mod layouts;

@@ -1,8 +1,12 @@
 //! Trust zones and sealed values, among nodes on simulated confidential machines.
 
+mod confidential;
 mod functions;
+mod governed;
 mod groups;
+mod marker;
 mod panics;
+mod refusals;
 mod streams;
 
 use mosaik::{

@@ -22,13 +22,15 @@ pub const FMSPC: [u8; 6] = [0, 0x80, 0x6f, 5, 0, 0];
 const SGX: &str = "1.2.840.113741.1.13.1";
 const QE_VENDOR: [u8; 16] = *b"\x93\x9a\x72\x33\xf7\x9c\x4c\xa9\x94\x0a\x0d\xb3\x95\x7f\x06\x07";
 const ENCLAVE_SIGNER: [u8; 32] = [0xdc; 32];
-/// The firmware of all processors: 16 components of the processor, the certification enclave's, and 16
+/// The first firmware: 16 components of the processor, the certification enclave's, and 16
 /// of the TDX module.
 const CPU_SVN: [u8; 16] = [2; 16];
 const PCE_SVN: u16 = 13;
 const TEE_TCB_SVN: [u8; 16] = [3, 0, 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
-/// The serial number of the processor's certificate.
+/// The serial number of the first processor's certificate.
 const PROCESSOR: u8 = 9;
+/// The number of processors.
+const PROCESSORS: u8 = 100;
 
 struct Intel {
     root: Authority,
@@ -60,6 +62,10 @@ pub struct Domain {
     pub attributes: u64,
     /// SMT, a dynamic platform and cached keys.
     pub settings: [bool; 3],
+    /// The number of its processor, below 100. Each has a key and a certificate of its own.
+    pub processor: u8,
+    /// The number of [updates](TcbEvaluation::updates) that its firmware has.
+    pub firmware: u8,
     /// The collateral that its operator supplies.
     pub collateral: Option<TcbEvaluation>,
 }
@@ -71,6 +77,8 @@ impl Default for Domain {
             rtmr: ["0", "1", "2", "3"].map(bytes_of),
             attributes: 1 << 28,
             settings: [false; 3],
+            processor: 0,
+            firmware: 0,
             collateral: Some(TcbEvaluation::default()),
         }
     }
@@ -107,7 +115,7 @@ impl Domain {
         let chain: String = chain.iter().map(|it| pem(it)).collect();
         let certified = [
             &enclave[..],
-            &PrivateKey::p256("tdx processor").sign(&enclave),
+            &self.processor_key().sign(&enclave),
             &32_u16.to_le_bytes(),
             &enclave_data,
             &5_u16.to_le_bytes(),
@@ -119,6 +127,10 @@ impl Domain {
         let auth =
             [&attestation.sign(&signed)[..], key, &kind, &length(&certified), &certified].concat();
         [&signed[..], &length(&auth), &auth].concat()
+    }
+
+    fn processor_key(&self) -> PrivateKey {
+        PrivateKey::p256(&format!("tdx processor {}", self.processor))
     }
 
     /// The certificate of the processor's key.
@@ -134,7 +146,10 @@ impl Domain {
             .enumerate()
             .map(|(place, svn)| pair(&format!("2.{}", place + 1), number(u16::from(*svn))))
             .collect();
-        tcb.extend([pair("2.17", number(PCE_SVN)), pair("2.18", octets(&CPU_SVN))]);
+        tcb.extend([
+            pair("2.17", number(PCE_SVN + u16::from(self.firmware))),
+            pair("2.18", octets(&CPU_SVN)),
+        ]);
         let [smt, dynamic, cached] = self.settings.map(flag);
         let settings = [pair("7.1", dynamic), pair("7.2", cached), pair("7.3", smt)];
         let content = sequence(&[
@@ -146,9 +161,10 @@ impl Domain {
             pair("6", octets(&[9; 16])),
             pair("7", sequence(&settings)),
         ]);
-        let key = PrivateKey::p256("tdx processor");
+        let key = self.processor_key();
         let extensions = vec![extension(ObjectIdentifier::new(SGX).unwrap(), false, &content)];
-        let subject = Subject::new("Simulated SGX PCK Certificate", &key, PROCESSOR);
+        let subject =
+            Subject::new("Simulated SGX PCK Certificate", &key, PROCESSOR + self.processor);
         INTEL.processors.issue(Subject { extensions, ..subject })
     }
 }
@@ -177,12 +193,16 @@ pub struct TcbEvaluation {
     pub validity: Validity,
     /// The `tcbEvaluationDataNumber`.
     pub evaluation: u32,
-    /// The status of the firmware that all processors have.
+    /// The dates of the updates of the firmware, oldest first. A processor that lacks one is out of date.
+    pub updates: Vec<DateTime<Utc>>,
+    /// The status of the latest firmware.
     pub status: &'static str,
     /// Flaws of that firmware.
     pub advisories: Vec<&'static str>,
-    /// The processor's key is revoked.
+    /// The keys of all processors are revoked.
     pub is_revoked: bool,
+    /// The keys of these processors are.
+    pub revoked: Vec<u8>,
 }
 
 impl Default for TcbEvaluation {
@@ -190,9 +210,11 @@ impl Default for TcbEvaluation {
         Self {
             validity: Validity::long(),
             evaluation: 20,
+            updates: Vec::new(),
             status: "UpToDate",
             advisories: Vec::new(),
             is_revoked: false,
+            revoked: Vec::new(),
         }
     }
 }
@@ -213,6 +235,20 @@ impl TcbEvaluation {
         let (issued, next) = (date(self.validity.from), date(self.validity.until));
         let components =
             |versions: &[u8]| versions.iter().map(|svn| json!({ "svn": svn })).collect::<Vec<_>>();
+        let released = [self.validity.from].into_iter().chain(self.updates.iter().copied());
+        let mut levels = Vec::from_iter(released.zip(PCE_SVN..).map(|(released, svn)| {
+            let is_latest = usize::from(svn - PCE_SVN) == self.updates.len();
+            json!({
+                "tcb": {
+                    "sgxtcbcomponents": components(&CPU_SVN), "pcesvn": svn,
+                    "tdxtcbcomponents": components(&TEE_TCB_SVN),
+                },
+                "tcbDate": date(released), "advisoryIDs": self.advisories,
+                "tcbStatus": if is_latest { self.status } else { "OutOfDate" },
+            })
+        }));
+        levels.reverse();
+
         let tcb_info = json!({
             "id": "TDX", "version": 3, "issueDate": issued, "nextUpdate": next,
             "fmspc": hex(&FMSPC), "pceId": "0000", "tcbType": 0,
@@ -220,13 +256,7 @@ impl TcbEvaluation {
             "tdxModule": {
                 "mrsigner": hex(&[0; 48]), "attributes": hex(&[0; 8]), "attributesMask": hex(&[0xff; 8]),
             },
-            "tcbLevels": [{
-                "tcb": {
-                    "sgxtcbcomponents": components(&CPU_SVN), "pcesvn": PCE_SVN,
-                    "tdxtcbcomponents": components(&TEE_TCB_SVN),
-                },
-                "tcbDate": issued, "tcbStatus": self.status, "advisoryIDs": self.advisories,
-            }],
+            "tcbLevels": levels,
         });
         let identity = json!({
             "id": "TD_QE", "version": 2, "issueDate": issued, "nextUpdate": next,
@@ -240,11 +270,13 @@ impl TcbEvaluation {
         let (tcb_info, identity) = (tcb_info.to_string(), identity.to_string());
         let signer = Subject::new("Simulated SGX TCB Signing", &INTEL.signer, 3);
         let chain = pem(&INTEL.root.issue(signer)) + &pem(&root());
-        let revoked: &[u8] = if self.is_revoked { &[PROCESSOR] } else { &[] };
+        let revoked =
+            (0..PROCESSORS).filter(|number| self.is_revoked || self.revoked.contains(number));
+        let revoked = Vec::from_iter(revoked.map(|number| PROCESSOR + number));
         let collateral = json!({
             "pck_crl_issuer_chain": pem(&INTEL.root.appoint(&INTEL.processors, 2)) + &pem(&root()),
             "root_ca_crl": hex(&INTEL.root.revocations(&[], self.validity)),
-            "pck_crl": hex(&INTEL.processors.revocations(revoked, self.validity)),
+            "pck_crl": hex(&INTEL.processors.revocations(&revoked, self.validity)),
             "tcb_info_issuer_chain": chain,
             "tcb_info_signature": hex(&INTEL.signer.sign(tcb_info.as_bytes())),
             "tcb_info": tcb_info,

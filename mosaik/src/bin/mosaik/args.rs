@@ -7,7 +7,7 @@ use mosaik::{groups::ParseOffsetError, inspect::CursorChange, private::command::
 use crate::{
     files,
     storage::StorageCommand,
-    ticket::{TicketCommand, TicketRequirement},
+    ticket::{TicketCommand, TicketKeyArgs, TicketRequirement},
 };
 
 /// Shows and operates a running mosaik network
@@ -181,6 +181,11 @@ pub enum Subcommand {
     /// Issue, show and verify tickets
     #[command(subcommand)]
     Ticket(TicketCommand),
+    /// List each node's epoch of its governed policies, and its measurements; or sign or publish a document
+    Policy {
+        #[command(subcommand)]
+        command: Option<PolicyCommand>,
+    },
     /// Run an entry node that keeps its id
     Bootstrap(TicketRequirement),
     /// Measure this machine, or the link to a node
@@ -359,4 +364,20 @@ pub enum TopologyFormat {
     #[value(alias = "graphviz")]
     Dot,
     Mermaid,
+}
+
+#[derive(Debug, clap::Subcommand)]
+pub enum PolicyCommand {
+    /// Print the signed document of some rules; it needs no network
+    Sign {
+        /// File with the rules as JSON; - for standard input
+        file: PathBuf,
+        #[command(flatten)]
+        key: TicketKeyArgs,
+    },
+    /// Give a document to all nodes, and fail unless all that follow its policy adopt it
+    Publish {
+        /// File with the signed document; - for standard input
+        file: PathBuf,
+    },
 }

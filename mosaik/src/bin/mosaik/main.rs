@@ -18,7 +18,8 @@ use anyhow::anyhow;
 use mosaik::private::command::{self, NetworkFlags, interrupted};
 
 use self::{
-    args::{Args, Subcommand},
+    args::{Args, PolicyCommand, Subcommand},
+    commands::policy,
     observer::Observer,
     output::Output,
 };
@@ -50,7 +51,7 @@ fn main() -> ExitCode {
 
 async fn run(args: Args, flags: NetworkFlags, out: &Output) -> anyhow::Result<ExitCode> {
     let settings = |is_observer| {
-        let settings = flags.resolve(is_observer).map_err(|error| anyhow!(error))?;
+        let settings = flags.clone().resolve(is_observer).map_err(|error| anyhow!(error))?;
         settings.warnings().iter().for_each(|warning| out.note(warning));
         anyhow::Ok(settings)
     };
@@ -60,6 +61,9 @@ async fn run(args: Args, flags: NetworkFlags, out: &Output) -> anyhow::Result<Ex
             command::log_warnings();
             ticket::run(command, out)?;
         }
+        Subcommand::Policy { command: Some(PolicyCommand::Sign { file, key }) } => {
+            policy::sign(&file, &key, out)?;
+        }
         Subcommand::Completions { shell } => commands::completions(shell, out)?,
         Subcommand::Bench { peer: None, span, disk } => {
             commands::bench::machine(span, disk, out).await?;
@@ -67,7 +71,9 @@ async fn run(args: Args, flags: NetworkFlags, out: &Output) -> anyhow::Result<Ex
         Subcommand::Bootstrap(gate) => {
             commands::bootstrap::run(settings(false)?, &args.access, &gate, out).await?;
         }
-        Subcommand::Storage(command) => return storage::run(command, out).await,
+        Subcommand::Storage(command) => {
+            return storage::run(command, flags.storage_key()?, out).await;
+        }
         Subcommand::Doctor => return doctor::run(settings(true)?, &args.access, out).await,
         mut command => {
             files::expand(command.values())?;

@@ -8,6 +8,7 @@ use std::{
 
 use anyhow::{Context, bail, ensure};
 use mosaik::{
+    network::StorageKey,
     primitives::ShortFmtExt,
     private::command::{StorageCheck, StoredGroup},
 };
@@ -24,7 +25,8 @@ use crate::{
 pub enum StorageCommand {
     /// Verify a data directory, and list the groups in it
     ///
-    /// Exits with 1 if a file is damaged. It changes nothing in the directory.
+    /// Exits with 1 if a file is damaged. It changes nothing in the directory. Of an encrypted one, it
+    /// verifies only the checksums of the log, unless --storage-key-file names the key.
     Check {
         /// The data directory, or a folder of damaged files in it
         #[arg(value_name = "DIR", value_parser = files::path())]
@@ -35,13 +37,17 @@ pub enum StorageCommand {
     },
 }
 
-pub async fn run(command: StorageCommand, out: &Output) -> anyhow::Result<ExitCode> {
+pub async fn run(
+    command: StorageCommand,
+    key: Option<StorageKey>,
+    out: &Output,
+) -> anyhow::Result<ExitCode> {
     let StorageCommand::Check { directory, backup } = command;
     let name = directory.display();
     fs::read_dir(&directory).with_context(|| format!("cannot read {name}"))?;
     let _lock = lock(&directory)?;
 
-    let check = StorageCheck::run(&directory)?;
+    let check = StorageCheck::run(&directory, key)?;
     ensure!(
         check.format.is_some() || !check.defects.is_empty() || !check.set_aside.is_empty(),
         "{name} holds no groups; name the directory that a node with disk storage gets as --data-dir"
@@ -50,6 +56,10 @@ pub async fn run(command: StorageCommand, out: &Output) -> anyhow::Result<ExitCo
 
     let mut is_sound = check.defects.is_empty();
     if let Some(target) = backup {
+        ensure!(
+            !check.lacks_key,
+            "a backup needs the directory's key; name it with --storage-key-file"
+        );
         ensure!(!check.groups.is_empty(), "there is no group to back up");
         let paths =
             check.groups.iter().map(|group| target.join(file_name(&name_of(group), &group.id)));
@@ -90,6 +100,12 @@ fn print(check: &StorageCheck, out: &Output) -> std::io::Result<()> {
     if let Some((format, node)) = check.format.zip(check.node) {
         let folder = check.folder.display();
         out.line(format_args!("{folder}: format {format}, of node {}", node.fmt_short()))?;
+    }
+
+    if check.lacks_key {
+        out.line(
+            "it is encrypted: without --storage-key-file, only the log's checksums are verified",
+        )?;
     }
 
     let heading = ["GROUP", "ID", "VERSION", "VOTERS", "SNAPSHOT", "ENTRIES", "LAST", "PROBLEM"];

@@ -149,6 +149,7 @@ impl StoreSpec<'_> {
             validators.extend(zone.validators());
             client_tickets.enter(zone);
         }
+        let operators = zone.as_ref().and_then(|zone| zone.operator_validator());
         let zone = zone.map(|zone| zone.label());
 
         let preference = match observer {
@@ -181,6 +182,7 @@ impl StoreSpec<'_> {
             profile: GroupProfile {
                 kind: if self.kind == "replicated" { "struct" } else { self.kind }.into(),
                 operator_key: GroupKey::new(self.id),
+                operators,
                 schemas: Vec::new,
                 columns: self.fields.iter().flat_map(FieldSpec::columns).collect(),
             },

@@ -98,8 +98,17 @@ impl PeerEntry {
 
     /// Returns true if a ticket body of this class is missing.
     pub(crate) fn lacks_tickets_of(&self, class: TicketClass) -> bool {
-        let mut of_class = self.0.body.tickets.iter().filter(|digest| digest.class == class);
-        of_class.any(|digest| !self.tickets().contains_key(&digest.id))
+        self.ticket_ids_of(class).any(|id| !self.tickets().contains_key(&id))
+    }
+
+    /// Returns the ids of the tickets of a class, whether or not their bodies have arrived.
+    pub(crate) fn ticket_ids_of(&self, class: TicketClass) -> impl Iterator<Item = UniqueId> {
+        self.0
+            .body
+            .tickets
+            .iter()
+            .filter(move |digest| digest.class == class)
+            .map(|digest| digest.id)
     }
 
     /// Returns true if both records are equal and have the same ticket bodies. Comparing counts

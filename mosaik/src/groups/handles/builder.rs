@@ -277,6 +277,7 @@ impl<'g> GroupBuilder<'g> {
             options.validators.extend(zone.validators());
             options.client_tickets.enter(zone);
         }
+        let operators = zone.as_ref().and_then(|zone| zone.operator_validator());
         let zone = zone.map(|zone| zone.label());
 
         let id = key.group_id(&signature);
@@ -290,6 +291,7 @@ impl<'g> GroupBuilder<'g> {
             },
             profile: GroupProfile {
                 kind: "group".into(),
+                operators,
                 operator_key,
                 columns: Arc::default(),
                 schemas: machine.schemas,

@@ -58,13 +58,19 @@ impl Groups {
 
     /// Returns the storage that a group names, or else that of the node.
     pub(crate) fn storage_of(&self, named: Option<Storage>, is_in_zone: bool) -> Storage {
-        if named.is_none() && is_in_zone && self.0.node.storage == Storage::Disk {
+        let is_barred = is_in_zone && !self.encryption().is_confidential;
+        if named.is_none() && is_barred && self.0.node.storage == Storage::Disk {
             tracing::warn!(
-                "a group in a trust zone stays in memory, although the node's storage is the disk"
+                "a group in a trust zone stays in memory, although the node's storage is the disk; only a \
+                confidential node stores it"
             );
             return Storage::Memory;
         }
         named.unwrap_or(self.0.node.storage)
+    }
+
+    pub(crate) fn encryption(&self) -> &crate::groups::Encryption {
+        &self.0.node.encryption
     }
 
     /// The zones that groups can be in.

@@ -21,8 +21,8 @@ use crate::{
     discovery::{Discovery, PeerEntry, Roles},
     functions::Functions,
     groups::{
-        GroupCaller, LeadershipPreference, Storage,
-        commands::{method_tickets::MethodTickets, scrub},
+        Encryption, GroupCaller, LeadershipPreference, Storage,
+        commands::{backup::BackupEncryption, method_tickets::MethodTickets, scrub},
         consensus::{
             bonds::{BondRegistry, BondRegistryParts, Mismatch},
             grid::TickGrid,
@@ -87,6 +87,7 @@ pub(crate) struct GroupsParts {
     pub(crate) joins_only: bool,
     /// `None` without a data directory.
     pub(crate) store: Option<DiskStore>,
+    pub(crate) encryption: Encryption,
     pub(crate) local: PeerId,
     pub(crate) network_id: NetworkId,
     pub(crate) telemetry: Meters,
@@ -360,7 +361,11 @@ impl Registry {
         // An observer never votes, so it may keep its copy in memory.
         let needs_store = config.preference != LeadershipPreference::Observer;
         match (config.storage, stored) {
-            (Storage::Disk, _) if config.zone.is_some() => Err(StorageError::InTrustZone),
+            (Storage::Disk, _)
+                if config.zone.is_some() && !self.node.encryption.is_confidential =>
+            {
+                Err(StorageError::InTrustZone)
+            }
             (Storage::Disk, _) if needs_store && self.node.store.is_none() => {
                 Err(StorageError::NoDataDir)
             }
@@ -386,7 +391,11 @@ impl Registry {
         let caller = self.new_caller(config, tasks);
         let results =
             MemberResults::new(self.node.build.clone(), &caller, self.node.functions.clone());
-        MemberState::create(caller, health, results)
+        let (writer, operations) = MemberState::create(caller, health, results);
+
+        let backups = writer.member().service::<BackupEncryption>();
+        backups.0.get_or_init(|| self.node.encryption.clone());
+        (writer, operations)
     }
 
     fn new_caller(&self, config: GroupConfig, tasks: Tasks) -> Arc<GroupCaller> {

@@ -220,6 +220,7 @@ fn declare(
         .option("storage", agreed.storage)
         .options("tickets", required.iter().map(|validator| validator.name()))
         .options("dry_run", dry_runs.iter().map(|validator| validator.name()))
+        .options(Declaration::OPERATORS, config.profile.operators.as_ref().map(|_| "by ticket"))
         .option("version", agreed.machine_version)
         .option("schema", agreed.schema.fmt_short())
         .options("frozen", is_frozen.then_some("by a final backup"))

@@ -231,6 +231,8 @@ pub(crate) struct GroupProfile {
     pub(crate) kind: Arc<str>,
     /// The secret that an operator proves: the key as the program gave it, or a collection's id.
     pub(crate) operator_key: GroupKey,
+    /// Admits the operators of the group's zone, who need not pass the group's validators.
+    pub(crate) operators: Option<Arc<dyn TicketValidator>>,
     pub(crate) schemas: fn() -> Vec<(&'static str, Arc<Schema>)>,
     /// The types of a collection, by roles that name their fields.
     pub(crate) columns: Arc<[(String, Arc<Schema>)]>,

@@ -8,7 +8,11 @@ use std::{
 
 use bytes::Bytes;
 
-use crate::{groups::types::error::storage::StorageError, id::GroupId, system::disk::Disk};
+use crate::{
+    groups::types::{encryption::Encryption, error::storage::StorageError},
+    id::GroupId,
+    system::disk::Disk,
+};
 
 /// The name of the store's folder in the data directory.
 pub(crate) const FOLDER: &str = "groups";
@@ -17,11 +21,12 @@ pub(crate) const FOLDER: &str = "groups";
 pub(crate) struct StoreFolder {
     pub(super) disk: Disk,
     pub(super) path: Arc<Path>,
+    pub(crate) encryption: Arc<Encryption>,
 }
 
 impl StoreFolder {
-    pub(crate) fn new(disk: Disk, path: &Path) -> Self {
-        Self { disk, path: path.into() }
+    pub(crate) fn new(disk: Disk, path: &Path, encryption: Encryption) -> Self {
+        Self { disk, path: path.into(), encryption: Arc::new(encryption) }
     }
 
     pub(super) fn file(&self, number: u64, extension: &str) -> PathBuf {
@@ -62,13 +67,17 @@ impl StoreFolder {
         self.disk.replace(path, bytes, || Ok(())).await.map_err(StorageError::io(path))
     }
 
-    /// Like [`Self::replace`], with a hash after the bytes.
+    /// Like [`Self::replace`], with a hash after the bytes. With a key, they are encrypted instead.
     pub(super) async fn replace_hashed(
         &self,
         path: &Path,
         body: &[u8],
     ) -> Result<(), StorageError> {
-        self.replace(path, &[body, blake3::hash(body).as_bytes()].concat()).await
+        let file = match self.encryption.cipher() {
+            Some(cipher) => cipher.encrypt(name_of(path), &Bytes::copy_from_slice(body).into()),
+            None => [body, blake3::hash(body).as_bytes()].concat(),
+        };
+        self.replace(path, &file).await
     }
 
     /// Reads what [`Self::replace_hashed`] has written; no bytes if there is no file. It blocks.
@@ -78,15 +87,26 @@ impl StoreFolder {
             file => file.map_err(StorageError::io(path))?,
         };
 
-        match file.split_last_chunk::<32>() {
-            Some((body, hash)) if blake3::hash(body) == *hash => Ok(Bytes::copy_from_slice(body)),
-            _ => Err(StorageError::damaged(path, "its checksum is wrong")),
-        }
+        let body = match self.encryption.cipher() {
+            Some(cipher) => cipher.decrypt(name_of(path), &file),
+            None => {
+                let hashed = file.split_last_chunk::<32>();
+                hashed
+                    .filter(|(body, hash)| blake3::hash(body) == **hash)
+                    .map(|(body, _)| body.to_vec())
+            }
+        };
+        body.map(Bytes::from).ok_or_else(|| StorageError::damaged(path, "its checksum is wrong"))
     }
 
     pub(super) async fn sync(&self) -> Result<(), StorageError> {
         self.disk.sync_dir(&self.path).await.map_err(StorageError::io(&self.path))
     }
+}
+
+/// Returns a file's name, to which its encryption is bound.
+pub(super) fn name_of(path: &Path) -> &[u8] {
+    path.file_name().unwrap_or_default().as_encoded_bytes()
 }
 
 /// Returns the number in the names of a group's files: the first bytes of its id.

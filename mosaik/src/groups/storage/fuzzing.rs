@@ -58,7 +58,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         })
         .sample(batch.unwrap_or_default()),
         Decoder::new("groups/disk-head", |bytes| WalHead::decode(Path::new("head"), bytes).is_ok())
-            .sample(WalHead::new(owner()).encode()),
+            .sample(WalHead::new(owner()).encode(None)),
         Decoder::new("groups/disk-segment", |bytes| {
             matches!(SegmentBytes { start: 0, bytes }.batch(0), BatchRead::Whole { .. })
         })

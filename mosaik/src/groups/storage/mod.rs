@@ -17,6 +17,8 @@ mod missed_rotation;
 mod monitor;
 mod names;
 mod parallel;
+#[cfg(feature = "tee")]
+mod policies;
 mod refusal;
 mod reserve;
 mod results;
@@ -35,6 +37,7 @@ pub(crate) use self::{
     history::{DiskMark, StartHistory, Testimony},
     member::{MemberDisk, StoredLog},
     store::{DirectoryLock, DiskStore},
+    wal::check_storage_key,
 };
 #[cfg(feature = "cli")]
 pub(crate) use self::{

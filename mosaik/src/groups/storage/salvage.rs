@@ -24,6 +24,8 @@ use crate::{
 pub(crate) struct SalvagedStore {
     /// The format version and the owner, if a head can be read.
     pub(crate) head: Option<(u32, PeerId)>,
+    /// True if the log is encrypted, and was read without its key.
+    pub(crate) lacks_key: bool,
     /// The defects of the head and the log.
     pub(crate) defects: Vec<StorageError>,
     pub(crate) members: Vec<SalvagedMember>,
@@ -53,6 +55,10 @@ impl SalvagedMember {
 impl SalvagedStore {
     pub(crate) fn read(folder: &StoreFolder) -> Result<Self, StorageError> {
         let log = WalContent::read(folder)?;
+        for (policy, epoch) in &log.epochs {
+            folder.encryption.epochs.raise(policy, *epoch);
+        }
+
         let (holes, damage): (Vec<u64>, Vec<_>) = log.damage.into_iter().unzip();
         let format_of = |group: &GroupId| Some(names::read_types(folder, group)?.0);
         let (mut stored, breaks) = replay(log.batches, &holes, &format_of);
@@ -77,6 +83,8 @@ impl SalvagedStore {
 
         Ok(Self {
             head: log.head.map(|head| (head.version, head.owner)),
+            lacks_key: folder.encryption.key.is_none()
+                && log.head.is_some_and(|head| head.fingerprint().is_some()),
             defects: log.head_defect.into_iter().chain(damage).collect(),
             members: members.collect(),
             lost_groups: damage::read_losses(folder)?.len(),

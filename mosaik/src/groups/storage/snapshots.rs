@@ -12,13 +12,16 @@ use bytes::Bytes;
 use super::{
     change::{StoredMembers, StoredSnapshot},
     disk_step,
-    folder::{StoreFolder, is_absent},
+    folder::{StoreFolder, is_absent, name_of},
     parallel,
     results::PROVENANCE,
 };
 use crate::{
     groups::types::error::storage::StorageError,
-    system::disk::{Disk, TEMPORARY, is_unreadable},
+    system::{
+        disk::{Disk, TEMPORARY, is_unreadable},
+        encryption::{self, Cipher, NONCE_BYTES},
+    },
     util::rope::Rope,
 };
 
@@ -37,19 +40,32 @@ impl StoredSnapshot {
         bytes: &Rope,
     ) -> Result<(), StorageError> {
         let path = self.path(folder);
-        let written = folder
-            .disk
-            .replace_with_rope(&path, bytes, || disk_step("before-rename", &folder.path));
-        let written = written.await.and_then(|()| disk_step("after-rename", &folder.path));
+        let before_rename = || disk_step("before-rename", &folder.path);
+        let written = match folder.encryption.cipher() {
+            Some(cipher) => {
+                let context = self.context(&path);
+                let parts = cipher.encrypt_parts(&context, bytes);
+                folder.disk.replace_with_parts(&path, parts, before_rename).await
+            }
+            None => folder.disk.replace_with_rope(&path, bytes, before_rename).await,
+        };
+
+        let written = written.and_then(|()| disk_step("after-rename", &folder.path));
         written.map_err(StorageError::io(&path))
     }
 
     /// Reads and verifies the file. It blocks.
     pub(super) fn read(&self, folder: &StoreFolder) -> Result<Bytes, StorageError> {
         let path = self.path(folder);
-        match read_file(&folder.disk, &path) {
-            Ok((bytes, hash)) if hash == self.hash => Ok(bytes),
-            Ok(_) => Err(StorageError::damaged(&path, "its checksum is wrong")),
+        let read = match folder.encryption.cipher() {
+            Some(cipher) => decrypt_file(&folder.disk, &path, cipher, &self.context(&path)),
+            None => read_file(&folder.disk, &path)
+                .map(|(bytes, hash)| (hash == self.hash).then_some(bytes)),
+        };
+
+        match read {
+            Ok(Some(bytes)) => Ok(bytes),
+            Ok(None) => Err(StorageError::damaged(&path, "its checksum is wrong")),
             Err(error) if is_absent(&error) => Err(StorageError::damaged(&path, "it is missing")),
             Err(error) if is_unreadable(&error) => {
                 Err(StorageError::damaged(&path, error.to_string()))
@@ -57,6 +73,40 @@ impl StoredSnapshot {
             Err(error) => Err(StorageError::io(&path)(error)),
         }
     }
+
+    /// Binds the encryption to the file's name and to the hash in the log. So a file that decrypts has the
+    /// content that the log names, and need not be hashed again.
+    fn context(&self, path: &Path) -> Vec<u8> {
+        [name_of(path), &self.hash].concat()
+    }
+}
+
+/// Returns the plain content of a file, or `None` if any of it was changed.
+fn decrypt_file(
+    disk: &Disk,
+    path: &Path,
+    cipher: &Cipher,
+    context: &[u8],
+) -> io::Result<Option<Bytes>> {
+    let mut file = disk.open(path)?;
+    let size = file.size()?;
+    let mut nonce = [0; NONCE_BYTES];
+    file.read_at(0, &mut nonce[..size.min(NONCE_BYTES)])?;
+    let Some(decryption) = cipher.decryption(context, &nonce, size) else { return Ok(None) };
+
+    // Empty content has a part too.
+    let mut bytes = vec![0; decryption.plain_size()];
+    let mut places = Vec::from_iter(bytes.chunks_mut(encryption::PART_BYTES));
+    places.resize_with(places.len().max(1), Default::default);
+
+    let parts = parallel::map(places.into_iter().enumerate(), |(index, place)| {
+        let range = decryption.range(index);
+        let mut part = vec![0; range.len()];
+        disk.open(path)?.read_at(range.start, &mut part)?;
+        Ok(decryption.decrypt(index, part).map(|plain| place.copy_from_slice(&plain)))
+    });
+    let whole: io::Result<Option<()>> = parts.into_iter().collect();
+    Ok(whole?.map(|()| bytes.into()))
 }
 
 /// Returns the content of a file, and its hash.

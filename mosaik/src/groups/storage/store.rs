@@ -24,9 +24,10 @@ use super::{
     writer::{DiskWriter, DurableMembers},
 };
 use crate::{
-    groups::types::error::storage::StorageError,
+    groups::types::{encryption::Encryption, error::storage::StorageError},
     id::{GroupId, PeerId},
     system::{disk::Disk, random::Random, tasks::Tasks},
+    tickets::PolicyEpochs,
     util::sync::Mutex,
 };
 
@@ -67,10 +68,11 @@ impl DiskStore {
         data_dir: &Path,
         lock: Arc<DirectoryLock>,
         owner: PeerId,
+        encryption: Encryption,
         random: Random,
         tasks: Tasks,
     ) -> Result<Self, StorageError> {
-        let folder = StoreFolder::new(disk, &data_dir.join(FOLDER));
+        let folder = StoreFolder::new(disk, &data_dir.join(FOLDER), encryption);
         let disk_tasks = Tasks::new();
         let read = folder.clone();
         let opened = folder.disk.run(&disk_tasks, async move {
@@ -109,6 +111,10 @@ impl DiskStore {
             }
         });
         Ok(store)
+    }
+
+    pub(crate) fn epochs(&self) -> &PolicyEpochs {
+        &self.folder.encryption.epochs
     }
 
     /// Reads a member as it is on disk, if the group has one. The writer waits meanwhile.

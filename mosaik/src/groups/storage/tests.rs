@@ -25,7 +25,7 @@ use super::{
     writer::DiskWriter,
 };
 use crate::{
-    groups::types::error::storage::StorageError,
+    groups::types::{encryption::Encryption, error::storage::StorageError},
     id::GroupId,
     system::{
         disk::{Disk, SECTOR, block_on_real},
@@ -34,10 +34,11 @@ use crate::{
     },
 };
 
+mod encrypted;
 mod power_cuts;
 
 fn real(folder: &Path) -> StoreFolder {
-    StoreFolder::new(Disk::Real, folder)
+    StoreFolder::new(Disk::Real, folder, Encryption::default())
 }
 
 fn open(folder: &Path) -> DiskWriter {
@@ -50,6 +51,7 @@ async fn open_store(data_dir: &Path) -> DiskStore {
         data_dir,
         Arc::new(()),
         owner(),
+        Encryption::default(),
         Random::from_seed(1),
         Tasks::new(),
     );
@@ -245,11 +247,11 @@ fn a_later_format_is_refused_with_both_versions() {
     let path = folder.path().join("head");
     let mut head = fs::read(&path).unwrap();
     head.truncate(head.len() - CHECKSUM_BYTES);
-    head[8] = 6;
+    head[8] = 7;
     head.extend(checksum(0, &head));
     fs::write(&path, head).unwrap();
     let refusal = block_on_real(DiskWriter::open(real(folder.path()), owner())).unwrap_err();
-    assert_eq!(refusal, StorageError::FormatVersion { path, stored: 6, supported: 5 });
+    assert_eq!(refusal, StorageError::FormatVersion { path, stored: 7, supported: 6 });
 }
 
 #[test]

@@ -43,9 +43,15 @@ impl DiskWriter {
     pub(super) async fn open(folder: StoreFolder, owner: PeerId) -> Result<Self, StorageError> {
         damage::finish_setting_aside(&folder).await?;
         let mut content = WalContent::read(&folder)?;
-        if let Some(head) = content.head.filter(|head| head.owner != owner) {
-            let path = folder.path.to_path_buf();
-            return Err(StorageError::OtherNode { path, owner: head.owner });
+        if let Some(head) = content.head {
+            folder.encryption.check_key(&folder.path, head.fingerprint())?;
+            if head.owner != owner {
+                let path = folder.path.to_path_buf();
+                return Err(StorageError::OtherNode { path, owner: head.owner });
+            }
+        }
+        for (policy, epoch) in &content.epochs {
+            folder.encryption.epochs.raise(policy, *epoch);
         }
 
         if !content.damage.is_empty() {

@@ -2,6 +2,7 @@
 
 pub(crate) mod client_tickets;
 pub(crate) mod config;
+pub(crate) mod encryption;
 pub(crate) mod error;
 pub(crate) mod ids;
 pub(crate) mod index;

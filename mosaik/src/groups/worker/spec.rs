@@ -227,10 +227,8 @@ pub(super) fn has_run_without_ticket(
     let catalog = discovery.catalog();
     let Some(record) = catalog.get(peer) else { return false };
 
-    [discovery.date(), record.updated_at()].into_iter().all(|date| {
-        let verdict = tickets::check_peer(validators, record, date, discovery.ticket_refusals());
-        matches!(verdict, Verdict::Invalid)
-    })
+    let dates = [discovery.date(), record.updated_at()];
+    dates.into_iter().all(|date| tickets::verdict_at(validators, record, date) == Verdict::Invalid)
 }
 
 /// Like [`verdict`], with leeway for clock drift so that members are not removed too early. The
@@ -244,12 +242,7 @@ pub(super) fn verdict_with_leeway(
         Verdict::Invalid => {
             let catalog = discovery.catalog();
             let date = discovery.date() - to_delta(discovery.max_time_drift());
-            Some(tickets::check_peer(
-                validators,
-                catalog.get(peer)?,
-                date,
-                discovery.ticket_refusals(),
-            ))
+            Some(tickets::verdict_at(validators, catalog.get(peer)?, date))
         }
         verdict => Some(verdict),
     }

@@ -9,6 +9,7 @@ use crate::{
     discovery::{ExpectedPeer, SEARCH_LIMIT},
     groups::Access,
     id::PeerId,
+    tickets,
 };
 
 /// The number of bootstrap delays that the first attempts to bond may take.
@@ -42,16 +43,22 @@ pub(super) struct StartupWait {
     expected: Option<ExpectedMember>,
     /// True while the group runs under a key that may be later than this node's. It has no time limit.
     lacks_key: bool,
+    /// The reason while an earlier node has the group's zone with another policy. It has no limit either.
+    other_policy: Option<String>,
 }
 
 impl StartupWait {
     pub(super) fn is_waiting(&self) -> bool {
-        self.expected.is_some() || self.lacks_key
+        self.expected.is_some() || self.lacks_key || self.other_policy.is_some()
     }
 
     /// Returns the reason to show in the node's readiness.
     pub(super) fn reason(&self, cx: &WorkerContext) -> Option<String> {
         let name = cx.name();
+        if let Some(reason) = &self.other_policy {
+            return Some(format!("{name} is not founded, since {reason}"));
+        }
+
         let limit = SEARCH_LIMIT.as_secs();
         let expected = self.expected.as_ref()?;
         Some(format!("{name} waits up to {limit} s for {expected}, since it may run elsewhere"))
@@ -59,6 +66,10 @@ impl StartupWait {
 
     pub(super) fn update(&mut self, cx: &WorkerContext, peers: &KnownPeers) {
         self.is_over = self.is_over || cx.core.serves(Access::Call);
+        self.other_policy = cx.config().zone.filter(|_| !self.is_over).and_then(|zone| {
+            tickets::other_policy(zone, cx.config().auth(), &cx.discovery.catalog())
+        });
+
         // Too few nodes can neither found nor reform a strict group.
         if self.is_over || cx.core.is_observer() || spec::strict(cx.config()) > Some(1) {
             self.expected = None;

@@ -130,6 +130,9 @@ pub(crate) async fn serve(parts: &mut WorkerParts) -> Result<(), FailureCause> {
     let mut sessions = ClientSessions::default();
     let stall_limit = spec::timing(core.config()).stall_limit();
     let mut suspension = Backoff::new(SUSPENSION, LONGEST_SUSPENSION);
+    if Box::pin(wait_for_policies(parts)).await.is_none() {
+        return Ok(());
+    }
 
     loop {
         let (mut worker, inputs) = Box::pin(new_worker(parts, sessions)).await;
@@ -191,6 +194,33 @@ pub(crate) async fn serve(parts: &mut WorkerParts) -> Result<(), FailureCause> {
         let pause = suspension.pause();
         if core.is_leaving() || Box::pin(wait_for_disk(parts, pause)).await.is_none() {
             return Ok(());
+        }
+    }
+}
+
+/// Keeps a zone's stored state from the program while the node lacks a policy document under which its data
+/// was written. Returns `None` if the member stops first.
+async fn wait_for_policies(parts: &mut WorkerParts) -> Option<()> {
+    let WorkerParts { core, store, leave, operations, .. } = parts;
+    let Some(store) = store.as_ref().filter(|_| core.config().zone.is_some()) else {
+        return Some(());
+    };
+
+    let mut followed = pin!(store.epochs().until_followed(|policy, epoch| {
+        core.set_unready(Some(Unready::Waiting(format!(
+            "{} waits for a document of the policy {policy} with epoch {epoch} or later, as its data has; \
+             run `mosaik policy publish`",
+            core.config().title.name
+        ))));
+    }));
+    loop {
+        tokio::select! {
+            biased;
+            () = &mut followed => return Some(()),
+            () = leave.cancelled() => return None,
+            Some((_, done)) = operations.recv() => {
+                drop(done.send(Err(OperateError::Unsuitable(core.local(), "it waits for a policy document"))));
+            }
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Decides what an operator may see and do: no more than its tickets and keys let a program do.
 
-use std::{future::pending, sync::Arc};
+use std::{future::pending, slice, sync::Arc};
 
 use futures::{StreamExt, stream};
 
@@ -79,8 +79,8 @@ impl InspectServer {
         Ok(OperatorAccess { granted: Some((operator, until)), discovery, check })
     }
 
-    /// Returns this node's member of a group, if the operator could join that group. A member that
-    /// has failed has no state, and refuses with the cause.
+    /// Returns this node's member of a group, if the operator could join that group or is one of its
+    /// zone's operators. A member that has failed has no state, and refuses with the cause.
     pub(super) fn open_member(
         &self,
         operator: PeerId,
@@ -98,8 +98,15 @@ impl InspectServer {
         }
 
         let validators = config.validators.clone();
+        let operators = config.profile.operators.clone();
         let check = move |peer: &PeerInfo, held, discovery: &Discovery| {
-            Requirements::tickets(&validators).authorize(peer, held, discovery)
+            let authorize =
+                |validators| Requirements::tickets(validators).authorize(peer, held, discovery);
+            // The zone's own validators would report an operator as a refused node, so they come last.
+            match operators.as_ref().map(|operators| authorize(slice::from_ref(operators))) {
+                None | Some(Err(Denial::Invalid)) => authorize(&validators),
+                Some(outcome) => outcome,
+            }
         };
         let access = self.admit(operator, Box::new(check))?;
 

@@ -15,7 +15,7 @@ use tokio::{
 };
 
 use super::{
-    DeclaredTypes, InspectRefusal, NodeHealthReport, NodeReport,
+    AttestationReport, DeclaredTypes, InspectRefusal, NodeHealthReport, NodeReport,
     protocol::{
         CHUNK_BYTES, FILLER, GroupOperation, InspectRequest, InspectResponse, LONGEST_TRANSFER,
         REQUEST_BYTES, TIMEOUT,
@@ -32,6 +32,7 @@ use crate::{
     streams::Streams,
     system::tasks::Tasks,
     transport::{CloseReason, Exchange, ReceiveLimits, RequestError, StreamKind, Transport},
+    util::sync,
 };
 
 /// The most requests of peers in progress, taps and watches included. Further ones are refused as
@@ -65,6 +66,10 @@ pub(crate) struct InspectParts {
     pub(crate) groups: Groups,
     pub(crate) pipelines: Pipelines,
     pub(crate) tasks: Tasks,
+    /// The node's attestation writes its measurements and policies there.
+    pub(crate) attestation: Arc<sync::Mutex<AttestationReport>>,
+    #[cfg(feature = "tee")]
+    pub(crate) endorsements: crate::tickets::tee::NodeEndorsements,
     /// False if peers may only ping.
     pub(crate) is_open: bool,
 }
@@ -252,7 +257,7 @@ impl InspectServer {
         Ok((response, None))
     }
 
-    fn report(&self, schemas: SchemaChoice) -> NodeReport {
+    pub(super) fn report(&self, schemas: SchemaChoice) -> NodeReport {
         let InspectParts { transport, streams, functions, groups, .. } = &self.parts;
         let links = transport.links();
         let connected = links.iter().take(MAX_CONNECTED).map(|link| link.peer()).collect();
@@ -277,6 +282,12 @@ impl InspectServer {
             tcp_fallbacks: fallbacks.take(MAX_CONNECTED).collect(),
             client_outages: groups.client_outages(),
             dry_runs: self.parts.discovery.ticket_refusals().dry_runs.records(),
+            attestation: AttestationReport {
+                refusals: self.parts.discovery.ticket_refusals().attestations.records(),
+                #[cfg(feature = "tee")]
+                collateral_expires: self.parts.endorsements.get().1.first_expiry(),
+                ..self.parts.attestation.lock().clone()
+            },
             rotations: transport
                 .keyring()
                 .report(None)

@@ -45,14 +45,14 @@ pub(super) fn start(
     operation: GroupOperation,
     upload: Option<DuplexStream>,
 ) -> Result<Feed, InspectRefusal> {
-    let has_values = matches!(
-        operation,
+    let is_allowed = match operation {
+        GroupOperation::Write => member.config().zone.is_none(),
         GroupOperation::Backup { .. }
-            | GroupOperation::Restore
-            | GroupOperation::Write
-            | GroupOperation::SetFrozen(true)
-    );
-    if member.config().zone.is_some() && has_values {
+        | GroupOperation::Restore
+        | GroupOperation::SetFrozen(true) => backup::has_backups(&member),
+        _ => true,
+    };
+    if !is_allowed {
         return Err(InspectRefusal::InTrustZone);
     }
     if member.is_observer() && !matches!(operation, GroupOperation::Backup { .. }) {

@@ -4,7 +4,17 @@ use clap::Arg;
 
 /// The headings other than "Network", each with its flags.
 const HEADINGS: [(&str, &[&str]); 7] = [
-    ("Keys", &["network-secret-file", "rotated-secrets", "rotated-keys", "secret-key-file"]),
+    (
+        "Keys",
+        &[
+            "network-secret-file",
+            "rotated-secrets",
+            "rotated-keys",
+            "secret-key-file",
+            "storage-key-file",
+            "policy-file",
+        ],
+    ),
     (
         "Finding peers",
         &["bootstrap", "mdns", "dht", "dht-node", "address-server", "address-services"],

@@ -19,6 +19,7 @@ use crate::{
 pub(super) fn resolve<F: Fn(&str) -> Option<OsString>>(
     flags: ConsoleFlags,
     is_default: bool,
+    is_confidential: bool,
     env: &Env<F>,
 ) -> Result<Option<Config>, SettingsError> {
     let address = match flags.console {
@@ -26,8 +27,11 @@ pub(super) fn resolve<F: Fn(&str) -> Option<OsString>>(
         None => env.value("MOSAIK_CONSOLE", "socket address, `true` or `false`", parsed)?,
     };
     let address = match address {
-        None if is_default => None,
+        None if is_default && !is_confidential => None,
         None | Some(ConsoleAddress::Off) => return Ok(None),
+        Some(_) if is_confidential => {
+            return Err(SettingsError::Confidential { setting: "--console" });
+        }
         Some(ConsoleAddress::Default) => None,
         Some(ConsoleAddress::At(address)) => Some(address),
     };

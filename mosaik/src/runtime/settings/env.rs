@@ -9,6 +9,7 @@ use std::{
 
 use super::error::SettingsError;
 use crate::{
+    network::StorageKey,
     runtime::parameters::NetworkCount,
     system::text::{self, clean},
 };
@@ -36,7 +37,7 @@ impl<F: Fn(&str) -> Option<OsString>> Env<F> {
     pub(super) fn path(&self, name: &'static str) -> Option<PathBuf> {
         let path = text::path((self.lookup)(name)?.as_ref());
         let is_empty = path.as_os_str().is_empty();
-        // An empty variable of the network's secret is an error instead; see `Env::secret`.
+        // An empty variable of the network's secret or of the storage key is an error instead.
         if is_empty
             && matches!(
                 name,
@@ -132,6 +133,27 @@ impl<F: Fn(&str) -> Option<OsString>> Env<F> {
 
         match [name, file].into_iter().find(|name| (self.lookup)(name).is_some()) {
             Some(name) => Err(SettingsError::EmptySecret { name }),
+            None => Ok(None),
+        }
+    }
+
+    /// Reads the storage key in the file of a flag, or else of the variable. If that is empty, its value has
+    /// probably got lost, and the node must not write in plain.
+    pub(super) fn storage_key(
+        &self,
+        flag: Option<&Path>,
+    ) -> Result<Option<StorageKey>, SettingsError> {
+        let name = "MOSAIK_STORAGE_KEY_FILE";
+        match flag.map(Path::to_owned).or_else(|| self.path(name)) {
+            // The error must not quote it.
+            Some(path) if path.to_str().and_then(StorageKey::parse).is_some() && !path.exists() => {
+                let source = std::io::Error::other("a key is given in place of a file's name");
+                Err(SettingsError::ReadSecret { path: "--storage-key-file".into(), source })
+            }
+            Some(path) => StorageKey::from_file(&path)
+                .map(Some)
+                .map_err(|source| SettingsError::ReadSecret { path, source }),
+            None if (self.lookup)(name).is_some() => Err(SettingsError::EmptySecret { name }),
             None => Ok(None),
         }
     }

@@ -22,8 +22,15 @@ pub(crate) enum SettingsError {
     )]
     EmptySecret { name: &'static str },
 
+    #[error("cannot use the policy document in {}", path.display())]
+    #[cfg(feature = "jwt")]
+    Policy { path: PathBuf, source: io::Error },
+
+    #[error("a confidential node refuses {setting}, by which its host could read or forge values")]
+    Confidential { setting: &'static str },
+
     #[error(transparent)]
-    SecretKey(NetworkError),
+    Node(NetworkError),
 
     #[error(transparent)]
     Role(#[from] RoleError),

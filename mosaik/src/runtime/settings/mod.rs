@@ -1,5 +1,6 @@
 //! Resolves a program's settings. Flags override the environment, and both override the attribute.
 
+mod confidential;
 #[cfg(feature = "console")]
 mod console;
 mod env;
@@ -30,13 +31,15 @@ use super::{
     relays,
     values::{build_id, failure_domain, group_file, parsed, span},
 };
+#[cfg(feature = "jwt")]
+use crate::tickets::PolicyDocument;
 use crate::{
     Network,
     discovery::{self, Bootstrap, Label, Roles},
     groups::{self, Storage, Upgrade},
     id::Tag,
     lifecycle::Shutdown,
-    network::{AddressServer, AddressServices, NetworkBuilder},
+    network::{AddressServer, AddressServices, KeySource, NetworkBuilder, refuse_links},
     system::text,
     transport::RotatedKeys,
 };
@@ -54,6 +57,9 @@ pub(crate) struct ProgramSettings {
     pub(crate) labels: Vec<Label>,
     pub(crate) offline: bool,
     pub(crate) storage: Storage,
+    key_source: KeySource,
+    #[cfg(feature = "jwt")]
+    policies: Vec<PolicyDocument>,
     upgrade: Upgrade,
     build_id: Option<String>,
     pub(crate) awaited_restores: Vec<String>,
@@ -95,6 +101,19 @@ impl ProgramSettings {
         let (roles, cluster) = roles::resolve(&program.roles, &flags.roles, &env)?;
         let data_dir = flags.data_dir.as_deref().map(text::path).or(env.path("MOSAIK_DATA_DIR"));
         let data_dir = data_dir.or(program.data_dir.clone());
+
+        // Before any file is read.
+        let is_confidential = program.storage_key.is_some();
+        if is_confidential {
+            confidential::check(&flags, &env)?;
+            data_dir.as_deref().map_or(Ok(()), refuse_links).map_err(SettingsError::Node)?;
+        }
+        let key_source = match &program.storage_key {
+            Some(fetched) => fetched.clone(),
+            None => env
+                .storage_key(flags.storage_key_file.as_deref())?
+                .map_or(KeySource::None, KeySource::Given),
+        };
         let networks = networks::resolve(program, &flags, data_dir.clone(), &env)?;
 
         let tags = env.names(("--tag", &flags.tag), ("MOSAIK_TAG", true))?;
@@ -116,6 +135,14 @@ impl ProgramSettings {
             roles,
             cluster,
             data_dir,
+            key_source,
+            #[cfg(feature = "jwt")]
+            policies: or_else(flags.policy_file, || {
+                env.list("MOSAIK_POLICY_FILE", "file", parsed)
+            })?
+            .into_iter()
+            .map(read_policy)
+            .collect::<Result<_, _>>()?,
             awaited_restores: or_else(flags.await_restore, || {
                 env.list("MOSAIK_AWAIT_RESTORE", "name", parsed)
             })?,
@@ -211,7 +238,12 @@ impl ProgramSettings {
                     .unwrap_or(Shutdown::DEFAULT_LIMIT),
             },
             #[cfg(feature = "console")]
-            console: console::resolve(flags.console, cluster != ClusterMode::Off, &env)?,
+            console: console::resolve(
+                flags.console,
+                cluster != ClusterMode::Off,
+                is_confidential,
+                &env,
+            )?,
             log: log_filter(program, flags.verbose, &env)?,
             warnings: env.warnings.take(),
         })
@@ -233,6 +265,7 @@ impl ProgramSettings {
             .with_discovery(discovery)
             .with_roles(self.roles.clone())
             .with_storage(self.storage)
+            .with_key_source(self.key_source.clone())
             .with_groups(groups::Config::builder().with_upgrade(self.upgrade))
             .with_inspection(self.inspection)
             .with_shutdown_timeout(self.shutdown_timeout)
@@ -254,6 +287,10 @@ impl ProgramSettings {
             builder = builder.with_rotated_keys(group, *keys);
         }
         builder = self.awaited_restores.iter().fold(builder, NetworkBuilder::await_restore);
+        #[cfg(feature = "jwt")]
+        {
+            builder = self.policies.iter().cloned().fold(builder, NetworkBuilder::with_policy);
+        }
         if self.joins_only {
             builder = builder.join_only();
         }
@@ -273,13 +310,31 @@ fn read_keys(path: PathBuf) -> Result<RotatedKeys, SettingsError> {
     RotatedKeys::from_file(&path).map_err(|source| SettingsError::ReadSecret { path, source })
 }
 
-/// Returns the filter of `-v`, else that of the environment, else the program's.
+#[cfg(feature = "jwt")]
+fn read_policy(path: PathBuf) -> Result<PolicyDocument, SettingsError> {
+    let token = text::read_file(&text::path(&path));
+    let document = token.and_then(|token| token.parse().map_err(std::io::Error::other));
+    document.map_err(|source| SettingsError::Policy { path, source })
+}
+
+/// Reads the storage key of a command that has no node.
+#[cfg(feature = "cli")]
+pub(super) fn storage_key(
+    flags: &MosaikFlags,
+) -> Result<Option<crate::network::StorageKey>, SettingsError> {
+    let env = Env::new(|name: &str| std::env::var_os(name), NetworkCount::One)?;
+    env.storage_key(flags.storage_key_file.as_deref())
+}
+
+/// Returns the filter of `-v`, else that of the environment, else the program's. The host of a confidential node
+/// has no say.
 fn log_filter<F: Fn(&str) -> Option<OsString>>(
     program: &Program,
     verbose: u8,
     env: &Env<F>,
 ) -> Result<String, SettingsError> {
     let of_env = env.text("MOSAIK_LOG")?.or(env.text("RUST_LOG")?);
+    let of_env = of_env.filter(|_| program.storage_key.is_none());
     Ok(match of_env.or_else(|| program.log.map(str::to_owned)) {
         Some(filter) if verbose == 0 => logging::written(filter),
         _ => logging::filter(verbose),

@@ -168,7 +168,7 @@ fn assign_keys<F: Fn(&str) -> Option<OsString>>(
 
     let mut nodes = HashMap::new();
     for (index, path) in files.iter().enumerate() {
-        let key = read_key_file(path).map_err(SettingsError::SecretKey)?;
+        let key = read_key_file(path).map_err(SettingsError::Node)?;
         if let Some(first) = nodes.insert(key.public(), index) {
             let [first, second] = [first, index].map(|index| networks[index].name.clone());
             return Err(SettingsError::SameKey { first, second });

@@ -13,9 +13,10 @@ const PREFIX: &str = "MOSAIK_";
 const KNOWN: &str = "ADDRESS_SERVER ADDRESS_SERVICES ADVERTISE AWAIT_RESTORE BIND BOOTSTRAP \
     BUILD_ID CONSOLE CONSOLE_HOST CONSOLE_TOKEN CONSOLE_TOKEN_FILE DATA_DIR DHT DHT_NODE \
     EXACT_TEXT FAILURE_DOMAIN GROUP_KEY INSPECTION JOIN_ONLY LABEL LOCAL_CLUSTER LOG MDNS \
-    NETWORK NETWORK_SECRET NETWORK_SECRET_FILE OFFLINE OPERATOR_KEY_FILE PROMETHEUS_ADDR RELAY ROLE \
-    ROLE_INDEX ROTATED_KEYS ROTATED_SECRETS SECRET_KEY_FILE SEED SHARED_KEY_FILE SHUTDOWN_DELAY \
-    SHUTDOWN_TIMEOUT STORAGE TAG TCP_LANES TICKET_FILE UPDATE_LOCK UPGRADE";
+    NETWORK NETWORK_SECRET NETWORK_SECRET_FILE OFFLINE OPERATOR_KEY_FILE POLICY_FILE \
+    PROMETHEUS_ADDR RELAY ROLE ROLE_INDEX ROTATED_KEYS ROTATED_SECRETS SECRET_KEY_FILE SEED \
+    SHARED_KEY_FILE SHUTDOWN_DELAY SHUTDOWN_TIMEOUT STORAGE STORAGE_KEY_FILE TAG TCP_LANES TICKET_FILE \
+    UPDATE_LOCK UPGRADE";
 
 /// Returns a warning for each of these variables that has mosaik's prefix, and is neither one of
 /// mosaik's nor one of the program's arguments.
@@ -34,7 +35,11 @@ pub(in crate::runtime) fn unknown_variables(
 fn misspelling(given: &str) -> Option<String> {
     let upper = given.trim_start_matches('\u{feff}').trim().to_ascii_uppercase();
     let rest = upper.strip_prefix(PREFIX)?;
-    let nearest = KNOWN.split(' ').min_by_key(|known| strsim::osa_distance(known, rest))?;
+    // A secret is often given in place of its file.
+    let distance = |known: &&str| {
+        (*known != rest, *known != format!("{rest}_FILE"), strsim::osa_distance(known, rest))
+    };
+    let nearest = KNOWN.split(' ').min_by_key(distance)?;
     if given.strip_prefix(PREFIX) == Some(nearest) {
         return None;
     }
@@ -57,6 +62,7 @@ mod tests {
             let warning = warnings([name]).concat();
             assert!(warning.ends_with("did you mean MOSAIK_DATA_DIR?"), "{name}: {warning}");
         }
+        assert!(warnings(["MOSAIK_STORAGE_KEY"]).concat().ends_with("MOSAIK_STORAGE_KEY_FILE?"));
         assert_eq!(warnings(["PATH", "MOSAIK_OWN"]), [""; 0]);
     }
 

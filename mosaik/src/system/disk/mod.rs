@@ -9,7 +9,7 @@ mod tests;
 mod volume;
 
 use std::{
-    fs::{self, File},
+    fs::{self, File, OpenOptions},
     io::{self, Read, Seek, SeekFrom, Write},
     panic::AssertUnwindSafe,
     path::{Path, PathBuf},
@@ -40,6 +40,8 @@ pub(crate) const TEMPORARY: &str = "tmp";
 #[derive(Clone, Debug)]
 pub(crate) enum Disk {
     Real,
+    /// The machine's, for a confidential node: it opens no file that is a symbolic link.
+    RealWithoutLinks,
     Simulated(SimDisk),
 }
 
@@ -57,15 +59,27 @@ impl Disk {
         work: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
         match self {
-            Self::Real => tasks.blocking("groups.disk", || block_on_real(work)).await,
+            Self::Real | Self::RealWithoutLinks => {
+                tasks.blocking("groups.disk", || block_on_real(work)).await
+            }
             Self::Simulated(_) => AssertUnwindSafe(work).catch_unwind().await.ok(),
         }
+    }
+
+    fn options(&self) -> OpenOptions {
+        let mut options = files::options();
+        if matches!(self, Self::RealWithoutLinks) {
+            files::follow_no_link(&mut options);
+        }
+        options
     }
 
     /// Opens a file for reading.
     pub(crate) fn open(&self, path: &Path) -> io::Result<DiskFile> {
         match self {
-            Self::Real => File::open(path).map(DiskFile::Real),
+            Self::Real | Self::RealWithoutLinks => {
+                self.options().read(true).open(path).map(DiskFile::Real)
+            }
             Self::Simulated(disk) => {
                 Ok(DiskFile::Simulated(disk.clone(), disk.read(|volume| volume.open(path))?))
             }
@@ -75,7 +89,9 @@ impl Disk {
     /// Opens a file for writing, and creates it if it is missing.
     pub(crate) fn create(&self, path: &Path) -> io::Result<DiskFile> {
         match self {
-            Self::Real => files::options().create(true).write(true).open(path).map(DiskFile::Real),
+            Self::Real | Self::RealWithoutLinks => {
+                self.options().create(true).write(true).open(path).map(DiskFile::Real)
+            }
             Self::Simulated(disk) => Ok(DiskFile::Simulated(disk.clone(), disk.create(path)?)),
         }
     }
@@ -89,21 +105,23 @@ impl Disk {
     /// Returns the paths of a directory's entries.
     pub(crate) fn list(&self, directory: &Path) -> io::Result<Vec<PathBuf>> {
         match self {
-            Self::Real => fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect(),
+            Self::Real | Self::RealWithoutLinks => {
+                fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect()
+            }
             Self::Simulated(disk) => disk.read(|volume| volume.list(directory)),
         }
     }
 
     pub(crate) fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         match self {
-            Self::Real => fs::rename(from, to),
+            Self::Real | Self::RealWithoutLinks => fs::rename(from, to),
             Self::Simulated(disk) => disk.change(|volume| volume.rename(from, Some(to))),
         }
     }
 
     pub(crate) fn remove(&self, file: &Path) -> io::Result<()> {
         match self {
-            Self::Real => fs::remove_file(file),
+            Self::Real | Self::RealWithoutLinks => fs::remove_file(file),
             Self::Simulated(disk) => disk.change(|volume| volume.rename(file, None)),
         }
     }
@@ -111,7 +129,7 @@ impl Disk {
     /// Syncs a directory, so that its entries survive a power cut.
     pub(crate) async fn sync_dir(&self, directory: &Path) -> io::Result<()> {
         match self {
-            Self::Real => files::sync_dir(directory),
+            Self::Real | Self::RealWithoutLinks => files::sync_dir(directory),
             Self::Simulated(disk) => disk.sync_dir(directory).await,
         }
     }
@@ -120,7 +138,9 @@ impl Disk {
     /// killed may have created one without that.
     pub(crate) async fn create_dir(&self, path: &Path) -> io::Result<()> {
         let path = match self {
-            Self::Real => files::create_dir(path).and_then(|()| fs::canonicalize(path))?,
+            Self::Real | Self::RealWithoutLinks => {
+                files::create_dir(path).and_then(|()| fs::canonicalize(path))?
+            }
             Self::Simulated(disk) => disk.change(|volume| volume.create_dir(path))?,
         };
 
@@ -155,6 +175,16 @@ impl Disk {
         bytes: &Rope,
         before_rename: impl FnOnce() -> io::Result<()>,
     ) -> io::Result<()> {
+        self.replace_with_parts(path, bytes.chunks(WRITTEN_AT_ONCE), before_rename).await
+    }
+
+    /// Like [`Self::replace`], with bytes that need not be in memory at once.
+    pub(crate) async fn replace_with_parts(
+        &self,
+        path: &Path,
+        parts: impl Iterator<Item: AsRef<[u8]>>,
+        before_rename: impl FnOnce() -> io::Result<()>,
+    ) -> io::Result<()> {
         let aside = path.with_extension(TEMPORARY);
         // A leftover may have another owner or mode. If it cannot be removed, the write fails too.
         let _ = self.remove(&aside);
@@ -162,7 +192,7 @@ impl Disk {
         let written = async {
             let mut file = self.create(&aside)?;
             file.truncate(0)?;
-            file.write_synced(bytes).await?;
+            file.write_synced(parts).await?;
             before_rename()?;
             self.rename(&aside, path)
         };
@@ -210,13 +240,14 @@ impl DiskFile {
     }
 
     /// Fills an empty file, and syncs it in steps.
-    async fn write_synced(&mut self, bytes: &Rope) -> io::Result<()> {
+    async fn write_synced(&mut self, parts: impl Iterator<Item: AsRef<[u8]>>) -> io::Result<()> {
+        let mut parts = parts.peekable();
         let mut written = 0;
         let mut next_sync = 0;
-        for part in bytes.chunks(WRITTEN_AT_ONCE) {
-            self.write_at(written, &part).await?;
-            written += part.len();
-            if written >= next_sync.min(bytes.len()) {
+        while let Some(part) = parts.next() {
+            self.write_at(written, part.as_ref()).await?;
+            written += part.as_ref().len();
+            if written >= next_sync || parts.peek().is_none() {
                 let started = Instant::now();
                 self.sync().await?;
                 let step = (started.elapsed().as_secs_f64() * TARGET_WRITE_RATE) as usize;

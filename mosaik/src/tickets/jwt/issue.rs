@@ -119,15 +119,19 @@ impl JwtTicketBuilder {
         }
         claims.entry("iat").or_insert_with(|| now.timestamp().into());
         claims.entry("sub").or_insert_with(|| peer.to_string().into());
-
-        let mut header = json!({ "alg": self.key.algorithm().name(), "typ": "JWT" });
-        if let Some(kid) = self.key.kid() {
-            header["kid"] = kid.into();
-        }
-
-        let encoded = |part: &Value| URL_SAFE_NO_PAD.encode(part.to_string());
-        let message = format!("{}.{}", encoded(&header), encoded(&Value::Object(claims)));
-        let signature = URL_SAFE_NO_PAD.encode(self.key.sign(message.as_bytes()));
-        Ticket::new(Jwt::CLASS, format!("{message}.{signature}").into())
+        Ticket::new(Jwt::CLASS, sign(&self.key, &Value::Object(claims)).into())
     }
+}
+
+/// Returns a token with these claims.
+pub(super) fn sign(key: &SigningKey, claims: &Value) -> String {
+    let mut header = json!({ "alg": key.algorithm().name(), "typ": "JWT" });
+    if let Some(kid) = key.kid() {
+        header["kid"] = kid.into();
+    }
+
+    let encoded = |part: &Value| URL_SAFE_NO_PAD.encode(part.to_string());
+    let message = format!("{}.{}", encoded(&header), encoded(claims));
+    let signature = URL_SAFE_NO_PAD.encode(key.sign(message.as_bytes()));
+    format!("{message}.{signature}")
 }

@@ -5,6 +5,7 @@ mod issue;
 mod key_set;
 mod key_types;
 mod keys;
+pub(super) mod policy;
 mod refusal;
 #[cfg(test)]
 mod tests;

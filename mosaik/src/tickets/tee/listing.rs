@@ -1,6 +1,6 @@
 //! Prints the measurements of a machine as the code of a validator.
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 use super::{Evidence, EvidenceError, Platform, statement::TicketBody};
 
@@ -60,6 +60,15 @@ impl MeasurementListing {
 
         let report = report.ok_or_else(unusable)?.into();
         Self::of_evidence(&Evidence { platform, report, certificates: bytes::Bytes::new() })
+    }
+
+    /// Returns the digits of those measurements that a policy document can name, by their names.
+    pub(crate) fn digits(&self) -> BTreeMap<String, String> {
+        let named = self.options.iter().filter_map(|(method, code)| {
+            let (digits, _) = code.strip_prefix('"')?.split_once('"')?;
+            Some((method.strip_prefix("require_")?.to_owned(), digits.to_owned()))
+        });
+        named.collect()
     }
 
     /// The machine's platform.

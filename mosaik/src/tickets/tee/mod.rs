@@ -17,6 +17,7 @@ mod endorsements;
 mod evidence;
 #[cfg(any(feature = "tdx", feature = "snp"))]
 mod files;
+mod governed;
 mod listing;
 mod measurement;
 mod platform;
@@ -32,15 +33,19 @@ use std::sync::Arc;
 
 use chrono::{DateTime, Utc};
 
+#[cfg(feature = "download")]
+pub use self::endorsements::Downloader;
 use self::statement::{Statement, TicketBody};
 pub use self::{
     configfs::{ConfigFs, ReportFiles},
     endorsements::{EndorsementError, EndorsementRequest, EndorsementSource, Endorsements},
     evidence::{Evidence, EvidenceError, EvidenceSource},
+    governed::Governed,
     listing::MeasurementListing,
     measurement::{IntoMeasurement, Measurement, MeasurementError},
     platform::Platform,
 };
+pub(crate) use self::{endorsements::NodeEndorsements, governed::Policy};
 use crate::{
     discovery::{
         PeerEntry,

@@ -42,6 +42,8 @@ pub(super) enum TeeRefusal {
     Configuration,
     HostData,
     Measurement,
+    NoPolicy,
+    OlderPolicy,
 }
 
 impl TeeRefusal {
@@ -87,6 +89,8 @@ impl TeeRefusal {
             Self::Configuration => "configuration",
             Self::HostData => "host_data",
             Self::Measurement => "measurement",
+            Self::NoPolicy => "no_policy",
+            Self::OlderPolicy => "older_policy",
         }
     }
 }

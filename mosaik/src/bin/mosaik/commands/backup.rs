@@ -163,17 +163,18 @@ impl<'a> BackupRun<'a> {
     fn groups_of_node(&self) -> anyhow::Result<Vec<&GroupOverview>> {
         let node = self.node.context("name a group, or a node with --node")?;
         let title = self.observer.title(&node);
-        ensure!(
-            matches!(self.survey.response(&node), Some(Ok(_))),
-            "{title} has not reported its groups; start it, or name another node"
-        );
+        let Some(Ok(of_node)) = self.survey.response(&node) else {
+            bail!("{title} has not reported its groups; start it, or name another node");
+        };
 
         let mut groups = Vec::new();
         for group in &self.overview.groups {
             let Some(report) = select::report(&self.survey, &node, group) else { continue };
-            if report.declaration.zone.is_some() {
-                self.out
-                    .note(format_args!("{} is left out: a trust zone has no backups", group.title));
+            if report.declaration.zone.is_some() && !of_node.attestation.is_confidential {
+                self.out.note(format_args!(
+                    "{} is left out: a trust zone has no backups, except on confidential nodes",
+                    group.title
+                ));
             } else {
                 groups.push(group);
             }

@@ -11,6 +11,7 @@ mod groups;
 mod members;
 mod outbox;
 mod peers;
+pub mod policy;
 mod status;
 mod streams;
 mod tap;
@@ -28,7 +29,7 @@ use mosaik::private::command::{self, NodeSettings};
 
 pub use self::peers::pongs_of_all;
 use crate::{
-    args::{Args, Subcommand},
+    args::{Args, PolicyCommand, Subcommand},
     observer::Observer,
     output::Output,
 };
@@ -74,7 +75,12 @@ pub async fn run(
         Subcommand::Bench { peer: Some(peer), span, .. } => {
             bench::link(observer, &peer, span, out).await
         }
+        Subcommand::Policy { command: None } => policy::list_all(observer, out).await,
+        Subcommand::Policy { command: Some(PolicyCommand::Publish { file }) } => {
+            policy::publish(observer, &file, out).await
+        }
         Subcommand::Bench { peer: None, .. }
+        | Subcommand::Policy { command: Some(PolicyCommand::Sign { .. }) }
         | Subcommand::Storage(_)
         | Subcommand::Ticket(_)
         | Subcommand::Bootstrap(_)

@@ -1,6 +1,7 @@
 //! `doctor`: checks this machine and the network.
 
 mod access;
+mod attestation;
 mod machine;
 mod peers;
 mod pipelines;

@@ -41,7 +41,8 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         least.map(|count| format!("failures that each online group tolerates: at least {count}"));
 
     let all = all.chain(checks.upgrades()).chain(tolerated.map(|text| Finding::ok("quorum", text)));
-    all.chain(super::roles::check(&checks.overview.roles))
+    all.chain(super::attestation::check(observer, survey))
+        .chain(super::roles::check(&checks.overview.roles))
         .chain(super::pipelines::check(observer, &checks.overview.pipelines))
         .chain(super::time::check(observer, survey))
         .chain(super::size::check(&checks.overview.groups))
@@ -50,7 +51,7 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         .collect()
 }
 
-/// Returns the findings about groups, roles, pipelines and readiness alone.
+/// Returns the findings about groups, attestation, roles, pipelines and readiness alone.
 pub fn health(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     // A member that has started with a very wrong clock is unknown to its leader.
     let skew = observer
@@ -61,9 +62,10 @@ pub fn health(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         .map(|skew| Finding::warning("clock", skew, "correct the clock that is wrong"));
 
     let checks = SettingsCheck { observer, survey, overview: observer.overview(survey) };
-    checks
-        .groups()
+    // `status` shows only the first findings, and a refusal is the cause of those about groups.
+    super::attestation::check(observer, survey)
         .into_iter()
+        .chain(checks.groups())
         .chain(super::roles::check(&checks.overview.roles))
         .chain(super::pipelines::check(observer, &checks.overview.pipelines))
         .chain(skew)
@@ -425,7 +427,24 @@ impl SettingsCheck<'_> {
                 _ => format!("{name} accepts no commands; its nodes are {all}"),
             };
             // Only a member that has a log can recover, and that lists its voters.
-            let advice = if group.votes > 0 {
+            let report =
+                group.reported_by.and_then(|peer| select::report(self.survey, &peer, group));
+            let lacks_operators =
+                report.map(|report| &report.declaration).is_some_and(|declared| {
+                    declared.zone.is_some()
+                        && !declared.options.contains_key(Declaration::OPERATORS)
+                });
+            let lacks_document = self.survey.reports().any(|(peer, report)| {
+                let mut policies = report.attestation.policies.values();
+                group.reported_by == Some(peer) && policies.any(|own| own.document.is_none())
+            });
+            let advice = if lacks_document {
+                "its nodes wait for the document of a policy; see `mosaik policy`"
+            } else if group.votes > 0 && lacks_operators {
+                "start enough members for a quorum, and wait while they apply their logs; if they are \
+                gone for good, `mosaik groups recover` needs the tickets of the group's zone, since that \
+                names no `operators`"
+            } else if group.votes > 0 {
                 "start enough members for a quorum, and wait while they apply their logs; if they are \
                 gone for good, use `mosaik groups recover`. Nodes with another secret look the same, \
                 so check that they do not run"

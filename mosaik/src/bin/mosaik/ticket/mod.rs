@@ -22,10 +22,10 @@ use mosaik::{
 };
 use serde_json::{Value, json};
 
-pub use self::{keys::TicketRequirement, text::read_own};
-use self::{
-    keys::{IssuerKey, TicketKeyArgs},
-    text::{TicketContent, read},
+use self::text::{TicketContent, read};
+pub use self::{
+    keys::{IssuerKey, TicketKeyArgs, TicketRequirement},
+    text::read_own,
 };
 use crate::{
     files,

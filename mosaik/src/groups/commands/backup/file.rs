@@ -20,9 +20,10 @@ use crate::{
     id::UniqueId,
 };
 
-const MAGIC: &[u8; 8] = b"mosaikBK";
-/// The latest format version.
+pub(super) const MAGIC: &[u8; 8] = b"mosaikBK";
+/// The latest format version of a plain backup.
 const VERSION: u32 = 3;
+pub(super) const ENCRYPTED_VERSION: u32 = 4;
 const HEADER_BYTES: usize = 64;
 
 /// The bytes that are hashed between two yields to the runtime.
@@ -70,9 +71,7 @@ impl BackupFile {
         header.put_u64_le(index.0);
         header.put_u64_le((prefix.len() + self.body.len()) as u64);
         header.put_slice(&prefix);
-
-        let checksum = checksum(&header, &self.body).await;
-        [header.into(), self.body.clone(), checksum.to_vec().into()]
+        BackupFrame::encode(header, self.body.clone()).await
     }
 
     /// Returns the body for [`BackupContent::Log`].
@@ -98,38 +97,17 @@ impl BackupFile {
         Some(((!snapshot.is_empty()).then_some(snapshot), entries))
     }
 
-    pub(super) async fn read(
-        mut reader: impl AsyncRead + Unpin,
-        limit: u64,
-    ) -> Result<Self, BackupError> {
-        let header: [u8; HEADER_BYTES] = read_array(&mut reader).await?;
-        let mut fields = header
-            .strip_prefix(MAGIC)
-            .ok_or(BackupError::Damaged("it is not a backup of mosaik"))?;
-        let found = fields.get_u32_le();
-        if !(1..=VERSION).contains(&found) {
-            return Err(BackupError::FormatVersion { found, supported: VERSION });
-        }
-
+    /// Decodes a frame of a plain backup.
+    pub(super) fn decode(frame: BackupFrame) -> Result<Self, BackupError> {
+        let found = frame.version();
+        let mut fields = &frame.header[MAGIC.len() + 4..];
         let version = fields.get_u32_le();
         let mut schema = [0; 32];
         fields.copy_to_slice(&mut schema);
         let index = Index(fields.get_u64_le());
-        let length = fields.get_u64_le();
-
-        if length > MAX_TRANSFER_BYTES {
-            return Err(BackupError::Damaged("it claims more than 2 TiB"));
-        }
-        check_size(length, limit)?;
-
-        let mut state = Vec::new();
-        (&mut reader).take(length).read_to_end(&mut state).await?;
-        if read_array(&mut reader).await? != checksum(&header, &state).await {
-            return Err(BackupError::Damaged("its checksum is wrong"));
-        }
 
         let machine = MachineFormat { version, schema: UniqueId::from_bytes(schema) };
-        let mut body = Bytes::from(state);
+        let mut body = frame.body;
         let (kind, format) = if found == VERSION {
             let prefix = take_format(&mut body).filter(|(_, format)| format.machine == machine);
             let (kind, format) = prefix.ok_or(BackupError::Damaged("its types are malformed"))?;
@@ -140,6 +118,64 @@ impl BackupFile {
 
         let content = if kind == 1 { BackupContent::State(index) } else { BackupContent::Log };
         Ok(Self { machine, format, content, body })
+    }
+}
+
+/// The header and the body that all versions have. The header ends with the body's length.
+#[derive(Debug)]
+pub(super) struct BackupFrame {
+    pub(super) header: [u8; HEADER_BYTES],
+    pub(super) body: Bytes,
+}
+
+impl BackupFrame {
+    /// Returns the header, the body and the checksum.
+    pub(super) async fn encode(header: Vec<u8>, body: Bytes) -> [Bytes; 3] {
+        let checksum = checksum(&header, &body).await;
+        [header.into(), body, checksum.to_vec().into()]
+    }
+
+    pub(super) async fn read(
+        mut reader: impl AsyncRead + Unpin,
+        limit: u64,
+    ) -> Result<Self, BackupError> {
+        let header: [u8; HEADER_BYTES] = read_array(&mut reader).await?;
+        check_version(&header, ENCRYPTED_VERSION)?;
+
+        let length = (&header[HEADER_BYTES - 8..]).get_u64_le();
+        if length > MAX_TRANSFER_BYTES {
+            return Err(BackupError::Damaged("it claims more than 2 TiB"));
+        }
+        check_size(length, limit)?;
+
+        let mut body = Vec::new();
+        (&mut reader).take(length).read_to_end(&mut body).await?;
+        if read_array(&mut reader).await? != checksum(&header, &body).await {
+            return Err(BackupError::Damaged("its checksum is wrong"));
+        }
+        Ok(Self { header, body: body.into() })
+    }
+
+    /// Splits a plain backup without verifying its checksum, since its decryption has proved it whole.
+    pub(super) fn of_decrypted(file: Bytes) -> Result<Self, BackupError> {
+        let cut_off = || BackupError::Damaged("it is cut off");
+        let (header, rest) = file.split_first_chunk().ok_or_else(cut_off)?;
+        check_version(header, VERSION)?;
+
+        let (body, _) = rest.split_last_chunk::<{ blake3::OUT_LEN }>().ok_or_else(cut_off)?;
+        Ok(Self { header: *header, body: file.slice_ref(body) })
+    }
+
+    pub(super) fn version(&self) -> u32 {
+        (&self.header[MAGIC.len()..]).get_u32_le()
+    }
+}
+
+fn check_version(header: &[u8; HEADER_BYTES], supported: u32) -> Result<(), BackupError> {
+    let fields = header.strip_prefix(MAGIC);
+    match fields.ok_or(BackupError::Damaged("it is not a backup of mosaik"))?.get_u32_le() {
+        found if (1..=supported).contains(&found) => Ok(()),
+        found => Err(BackupError::FormatVersion { found, supported }),
     }
 }
 
@@ -217,16 +253,17 @@ mod tests {
             body: "the state".into(),
         };
         let bytes = file.encode().await.concat();
-        assert_eq!(BackupFile::read(&bytes[..], MAX_TRANSFER_BYTES).await.unwrap(), file);
+        let frame = BackupFrame::read(&bytes[..], MAX_TRANSFER_BYTES).await.unwrap();
+        assert_eq!(BackupFile::decode(frame).unwrap(), file);
         for at in 0..bytes.len() {
             assert!(matches!(
-                BackupFile::read(&bytes[..at], MAX_TRANSFER_BYTES).await,
+                BackupFrame::read(&bytes[..at], MAX_TRANSFER_BYTES).await,
                 Err(BackupError::Damaged(_))
             ));
             let mut changed = bytes.clone();
             changed[at] ^= 2;
-            match BackupFile::read(&changed[..], MAX_TRANSFER_BYTES).await {
-                Err(BackupError::FormatVersion { supported: VERSION, .. }) => {
+            match BackupFrame::read(&changed[..], MAX_TRANSFER_BYTES).await {
+                Err(BackupError::FormatVersion { supported: ENCRYPTED_VERSION, .. }) => {
                     assert!((8..12).contains(&at))
                 }
                 other => assert!(matches!(other, Err(BackupError::Damaged(_))), "byte {at}"),

@@ -1,11 +1,15 @@
 //! Backs up the state of a running group, and restores it into a new one through the log.
 
+mod encrypted;
 mod file;
 #[cfg(feature = "cli")]
 pub(crate) mod offline;
 mod verify;
 
-use std::{fmt::Display, sync::Arc};
+use std::{
+    fmt::Display,
+    sync::{Arc, OnceLock},
+};
 
 use bytes::Bytes;
 use tokio::{
@@ -14,12 +18,12 @@ use tokio::{
 };
 
 use self::{
-    file::{BackupContent, BackupFile, check_size},
+    file::{BackupContent, BackupFile, BackupFrame, check_size},
     verify::verify_state,
 };
 use super::{proposer::log_backup_part, reads::catch_up_with_log, time_reset::continue_from};
 use crate::groups::{
-    Access, Consistency, GroupCaller, GroupConfig, Index, MemberState, OperateError,
+    Access, Consistency, Encryption, GroupCaller, GroupConfig, Index, MemberState, OperateError,
     consensus::raft::{RaftNode, transmission_limit},
     replica::{
         format::{Format, LogFormats},
@@ -29,6 +33,19 @@ use crate::groups::{
 };
 
 const NO_STATE: &str = "this member has no current state; try again";
+
+/// The encryption of a member's node. It is set when the member is created.
+#[derive(Default)]
+pub(crate) struct BackupEncryption(pub(crate) OnceLock<Encryption>);
+
+fn encryption_of(core: &MemberState) -> &Encryption {
+    core.service::<BackupEncryption>().0.get().expect("it is set when the member is created")
+}
+
+/// Returns false if a backup of the group would show the values of its zone.
+pub(crate) fn has_backups(core: &MemberState) -> bool {
+    core.config().zone.is_none() || encryption_of(core).protects_zones()
+}
 
 pub(crate) async fn write(
     core: &Arc<MemberState>,
@@ -48,7 +65,7 @@ pub(crate) async fn encode_backup(
     core: &Arc<MemberState>,
     consistency: Consistency,
 ) -> Result<(Index, [Bytes; 3]), BackupError> {
-    if core.config().zone.is_some() {
+    if !has_backups(core) {
         return Err(BackupError::InTrustZone);
     }
     if consistency == Consistency::Strong && ensure_restored(core).is_err() {
@@ -84,7 +101,9 @@ pub(crate) async fn encode_backup(
     };
 
     let machine = format.machine;
-    Ok((index, BackupFile { machine, format: Some(format), content, body }.encode().await))
+    let file = BackupFile { machine, format: Some(format), content, body }.encode().await;
+    let binding = encrypted::binding(core.config());
+    Ok((index, encrypted::encrypt(file, encryption_of(core), binding).await))
 }
 
 /// Encodes the state of the Raft node, or for a weak backup that of a tailing reader.
@@ -212,15 +231,27 @@ pub(crate) async fn restore(
     reader: impl AsyncRead + Unpin,
     progress: &(dyn Fn(usize, usize) + Sync),
 ) -> Result<(), BackupError> {
-    let file = BackupFile::read(reader, core.config().consensus().transfer_limit()).await?;
-    restore_file(core, file, progress).await
+    if encryption_of(core).is_confidential && !has_backups(core) {
+        return Err(BackupError::InTrustZone);
+    }
+
+    let frame = BackupFrame::read(reader, core.config().consensus().transfer_limit()).await?;
+    restore_file(core, frame, progress).await
 }
 
 async fn restore_file(
     core: &Arc<MemberState>,
-    file: BackupFile,
+    frame: BackupFrame,
     progress: &(dyn Fn(usize, usize) + Sync),
 ) -> Result<(), BackupError> {
+    let member = core.clone();
+    let decode = move || {
+        let binding = encrypted::binding(member.config());
+        BackupFile::decode(encrypted::decrypt(frame, encryption_of(&member), binding)?)
+    };
+    let file = core.tasks().blocking("groups.restore", decode).await;
+    let file = file.ok_or(BackupError::GroupTerminated)??;
+
     let named = format_of_file(core.config(), &file);
     let format = core.config().check_format(file.machine, named, || None)?;
 

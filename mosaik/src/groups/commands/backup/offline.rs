@@ -5,16 +5,19 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use serde::Serialize;
 
-use super::file::{BackupContent, BackupFile};
+use super::{
+    encrypted,
+    file::{BackupContent, BackupFile},
+};
 use crate::{
     groups::{
-        StorageError,
+        Encryption, StorageError,
         consensus::raft,
         storage::{FOLDER, SalvagedMember, SalvagedStore, StoreFolder},
         types::error::backup::BackupError,
     },
-    id::{GroupId, PeerId},
-    system::disk::Disk,
+    id::{GroupId, PeerId, UniqueId},
+    system::{disk::Disk, encryption::StorageKey},
 };
 
 /// The content and the defects of a data directory.
@@ -26,6 +29,8 @@ pub struct StorageCheck {
     pub format: Option<u32>,
     /// The node that has written it.
     pub node: Option<PeerId>,
+    /// True if it is encrypted and no key was given, so that only the log's checksums are verified.
+    pub lacks_key: bool,
     /// The groups that have a log.
     pub groups: Vec<StoredGroup>,
     /// Each damaged file, with its defect.
@@ -63,11 +68,12 @@ pub struct StoredGroup {
 
 impl StorageCheck {
     /// Reads and verifies all files of a data directory, or of a folder with a log. It blocks.
-    pub fn run(directory: &Path) -> Result<Self, StorageError> {
+    pub fn run(directory: &Path, key: Option<StorageKey>) -> Result<Self, StorageError> {
         let nested = directory.join(FOLDER);
         let path = if nested.is_dir() { nested } else { directory.to_owned() };
-        let folder = StoreFolder::new(Disk::Real, &path);
-        let SalvagedStore { head, mut defects, members, lost_groups, set_aside } =
+        let folder =
+            StoreFolder::new(Disk::Real, &path, Encryption { key, ..Encryption::default() });
+        let SalvagedStore { head, lacks_key, mut defects, members, lost_groups, set_aside } =
             SalvagedStore::read(&folder)?;
 
         let mut groups = Vec::new();
@@ -105,6 +111,7 @@ impl StorageCheck {
             folder: path,
             format,
             node,
+            lacks_key,
             groups,
             defects: defects.collect(),
             lost_groups,
@@ -123,8 +130,8 @@ impl StoredGroup {
 
         let body = BackupFile::encode_log(snapshot.as_deref(), &raft::stored_items(member));
         let format = crate::groups::storage::read_format(&self.folder, member.id, member.machine);
-        Ok(BackupFile { machine: member.machine, format, content: BackupContent::Log, body }
-            .encode()
-            .await)
+        let file =
+            BackupFile { machine: member.machine, format, content: BackupContent::Log, body };
+        Ok(encrypted::encrypt(file.encode().await, &self.folder.encryption, UniqueId::zero()).await)
     }
 }

@@ -12,7 +12,10 @@ use super::{
 };
 use crate::{
     id::UniqueId,
-    schema::evolution::{Fidelity, Incompatibility, ReadLimit},
+    schema::{
+        evolution::{Fidelity, Incompatibility, ReadLimit},
+        sealed,
+    },
     util::sync::Mutex,
 };
 
@@ -189,7 +192,7 @@ impl DeclaredFormats {
     pub(crate) fn check_state(&self, binding: &FormatBinding, state: &Bytes) -> Result<(), String> {
         let own = binding.up.as_ref().map(|up| up.whole_state(state, Fidelity::Lossy));
         let own = own.transpose().map_err(|error| error.to_string())?;
-        self.values_of(binding).state(own.as_ref().unwrap_or(state))
+        sealed::locally(|| self.values_of(binding).state(own.as_ref().unwrap_or(state)))
     }
 
     /// Checks that this program's types accept a command in the agreed format.

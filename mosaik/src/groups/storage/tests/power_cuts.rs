@@ -17,9 +17,12 @@ struct LogRun {
 }
 
 impl LogRun {
+    /// The log of an odd seed is encrypted.
     fn new(seed: u64) -> Self {
         let disk = SimDisk::new(seed);
-        let folder = StoreFolder::new(Disk::Simulated(disk.clone()), "/a/data/groups".as_ref());
+        let encryption = if seed % 2 == 1 { encrypted::with_key(1) } else { Encryption::default() };
+        let path = "/a/data/groups".as_ref();
+        let folder = StoreFolder::new(Disk::Simulated(disk.clone()), path, encryption);
         Self { disk, folder, random: Random::from_seed(seed), durable: 0 }
     }
 
@@ -84,7 +87,7 @@ impl LogRun {
 #[tokio::test(start_paused = true)]
 #[ignore = "long"]
 async fn failures_kills_and_power_cuts_lose_nothing_and_damage_nothing() {
-    for seed in 0..60 {
+    for seed in 0..120 {
         let mut run = LogRun::new(seed);
         for _ in 0..30 {
             run.run_and_kill().await;
@@ -121,7 +124,8 @@ async fn log_that_is_set_aside_across_power_cuts_is_kept_whole_and_never_resumed
         };
         assert!(writer.members.lock().0.is_empty());
         assert_eq!(damage::read_losses(&run.folder).unwrap().len(), 1);
-        let aside = StoreFolder::new(disk.clone(), &run.folder.file(1, "damaged"));
+        let aside =
+            StoreFolder::new(disk.clone(), &run.folder.file(1, "damaged"), Encryption::default());
         assert_eq!(aside.numbers("log").unwrap(), segments, "seed {seed}");
     }
 }

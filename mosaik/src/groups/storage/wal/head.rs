@@ -4,11 +4,17 @@ use std::path::Path;
 
 use bytes::{Buf, BufMut};
 
-use super::batch::checksum;
-use crate::{groups::types::error::storage::StorageError, id::PeerId};
+use super::{batch::checksum, chain::BatchTag};
+use crate::{
+    groups::types::error::storage::StorageError,
+    id::PeerId,
+    system::encryption::{Cipher, KeyFingerprint, TAG_BYTES},
+};
 
 /// The version of the disk format: of all files, and of the entries and snapshots in them.
 pub(super) const VERSION: u32 = 5;
+/// The version of a directory with a storage key.
+const ENCRYPTED_VERSION: u32 = 6;
 const MAGIC: &[u8; 8] = b"mosaikWL";
 /// The head, which is rewritten after each batch, and the copy that is read if the head is damaged.
 pub(in crate::groups::storage) const HEAD_FILES: [&str; 2] = ["head", "head.copy"];
@@ -23,23 +29,45 @@ pub(in crate::groups::storage) struct WalHead {
     pub(super) end: u64,
     /// The position at which the batches of the formats 1 to 3 end.
     pub(super) plain_end: u64,
+    /// In a head of version 6 that was read: the storage key, and the result of [`Self::mac`].
+    pub(super) key: Option<(KeyFingerprint, [u8; TAG_BYTES])>,
 }
 
 impl WalHead {
     /// Returns the head of an empty log.
     pub(in crate::groups::storage) fn new(owner: PeerId) -> Self {
-        Self { version: VERSION, owner, first: 0, end: 0, plain_end: 0 }
+        Self { version: VERSION, owner, first: 0, end: 0, plain_end: 0, key: None }
     }
 
-    /// Encodes the head in the current format.
-    pub(in crate::groups::storage) fn encode(&self) -> Vec<u8> {
+    pub(in crate::groups::storage) fn fingerprint(&self) -> Option<KeyFingerprint> {
+        self.key.map(|(fingerprint, _)| fingerprint)
+    }
+
+    /// Encodes the head in the current format. That of an encrypted log needs the tag of the batch before
+    /// `end`.
+    pub(in crate::groups::storage) fn encode(&self, key: Option<(&Cipher, &BatchTag)>) -> Vec<u8> {
+        let mut out = self.fields(if key.is_some() { ENCRYPTED_VERSION } else { VERSION });
+        if let Some((cipher, last)) = key {
+            out.extend(cipher.fingerprint);
+            out.extend(self.mac(cipher, last));
+        }
+        out.extend(checksum(0, &out));
+        out
+    }
+
+    /// Ties the fields to one history. Otherwise a later `first` could hide the beginning of one member,
+    /// whose changes would then be applied to the member that it has replaced.
+    pub(super) fn mac(&self, cipher: &Cipher, last: &BatchTag) -> [u8; TAG_BYTES] {
+        cipher.mac(&[&self.fields(ENCRYPTED_VERSION)[..], last].concat())
+    }
+
+    fn fields(&self, version: u32) -> Vec<u8> {
         let mut out = MAGIC.to_vec();
-        out.put_u32_le(VERSION);
+        out.put_u32_le(version);
         out.put_slice(self.owner.as_bytes());
         out.put_u64_le(self.first);
         out.put_u64_le(self.end);
         out.put_u64_le(self.plain_end);
-        out.extend(checksum(0, &out));
         out
     }
 
@@ -54,11 +82,13 @@ impl WalHead {
 
         match body.try_get_u32_le().map_err(|_| damaged())? {
             // Each entry and snapshot names its own kind, so earlier versions need no conversion.
-            version @ 1..=VERSION => Self::decode_fields(version, body).ok_or_else(damaged),
+            version @ 1..=ENCRYPTED_VERSION => {
+                Self::decode_fields(version, body).ok_or_else(damaged)
+            }
             stored => Err(StorageError::FormatVersion {
                 path: path.to_owned(),
                 stored,
-                supported: VERSION,
+                supported: ENCRYPTED_VERSION,
             }),
         }
     }
@@ -68,6 +98,10 @@ impl WalHead {
         let first = rest.try_get_u64_le().ok()?;
         let end = rest.try_get_u64_le().ok()?;
         let plain_end = if version < 4 { u64::MAX } else { rest.try_get_u64_le().ok()? };
-        Some(Self { version, owner: PeerId::from_bytes(owner).ok()?, first, end, plain_end })
+        let key = match version {
+            ENCRYPTED_VERSION => Some((*rest.first_chunk()?, *rest.last_chunk()?)),
+            _ => None,
+        };
+        Some(Self { version, owner: PeerId::from_bytes(owner).ok()?, first, end, plain_end, key })
     }
 }

@@ -4,16 +4,19 @@
 //! first byte, so a missing or shortened one leaves a gap.
 
 pub(crate) mod batch;
+mod chain;
 pub(crate) mod head;
 mod read;
 
 use std::{collections::VecDeque, io, path::PathBuf};
 
-use bytes::{BufMut, BytesMut};
+use bytes::BytesMut;
 
 pub(super) use self::read::WalContent;
+pub(crate) use self::read::check_storage_key;
 use self::{
     batch::{HEADER_BYTES, MARK},
+    chain::BatchTag,
     head::{HEAD_FILES, VERSION, WalHead},
 };
 use super::{disk_step, folder::StoreFolder};
@@ -37,7 +40,9 @@ pub(super) fn segment_bytes(disk: &Disk) -> usize {
 pub(super) struct Wal {
     folder: StoreFolder,
     head: WalHead,
-    /// False until the file `head` is known to be valid and of the current format.
+    /// In an encrypted log: the tag of the batch before `head.end`.
+    last_tag: BatchTag,
+    /// False until the file `head` is known to be valid, and of a format that is written today.
     is_head_current: bool,
     /// The positions of the segments, in ascending order.
     segments: VecDeque<u64>,
@@ -63,7 +68,8 @@ impl Wal {
                 plain_end: stored.plain_end.min(content.end),
                 ..stored
             },
-            is_head_current: is_sound && stored.version == VERSION,
+            last_tag: content.links.last().map_or(chain::first_tag(&owner), |link| link.tag),
+            is_head_current: is_sound && stored.version >= VERSION,
             segments: content.segments.into(),
             unsynced: content.unsynced,
             files: None,
@@ -74,19 +80,27 @@ impl Wal {
 
     /// Appends a batch and syncs it. Returns its position. After an error the log is unchanged, unless
     /// the process ends before the next append: then the batch may count.
-    pub(super) async fn append(&mut self, mut body: BytesMut) -> Result<u64, StorageError> {
-        body.put_u8(MARK);
+    pub(super) async fn append(&mut self, changes: BytesMut) -> Result<u64, StorageError> {
         let position = self.head.end;
+        let encryption = &self.folder.encryption;
+        let (mut body, tag) = match encryption.cipher() {
+            Some(cipher) => {
+                chain::encrypt(cipher, position, self.last_tag, &encryption.epochs.all(), changes)
+            }
+            None => (changes.into(), self.last_tag),
+        };
+        body.push(MARK);
+
         let is_open =
             |start: &u64| *start >= self.sealed && position - start < self.segment_bytes();
         let start = self.segments.back().copied().filter(is_open).unwrap_or(position);
 
-        let written = self.write(start, &body).await;
+        let written = self.write(start, &body, tag).await;
         written.map_err(|error| StorageError::io(&self.folder.file(start, SEGMENT))(error))?;
         Ok(position)
     }
 
-    async fn write(&mut self, start: u64, body: &[u8]) -> io::Result<()> {
+    async fn write(&mut self, start: u64, body: &[u8], tag: BatchTag) -> io::Result<()> {
         let (mut head_file, mut segment) = match self.files.take() {
             Some(files) if self.segments.back() == Some(&start) => files,
             _ => self.open_files(start).await?,
@@ -101,10 +115,15 @@ impl Wal {
 
         // The head is not synced: after a power cut it may lag, which hides no batch.
         let head = WalHead { end: self.head.end + (HEADER_BYTES + body.len()) as u64, ..self.head };
-        head_file.write_at(0, &head.encode()).await?;
+        head_file.write_at(0, &self.encode_head(&head, &tag)).await?;
         self.head = head;
+        self.last_tag = tag;
         self.files = Some((head_file, segment));
         Ok(())
+    }
+
+    fn encode_head(&self, head: &WalHead, last_tag: &BatchTag) -> Vec<u8> {
+        head.encode(self.folder.encryption.cipher().map(|cipher| (cipher, last_tag)))
     }
 
     async fn write_batch(
@@ -144,7 +163,7 @@ impl Wal {
     /// Makes the log so far and its head durable, whatever an earlier process or a failed write has
     /// left. Then opens the head and the segment at `start` for writing.
     async fn open_files(&mut self, start: u64) -> io::Result<(DiskFile, DiskFile)> {
-        let StoreFolder { disk, path } = self.folder.clone();
+        let StoreFolder { disk, path, .. } = self.folder.clone();
         if let Some(last) = self.segments.back() {
             let mut segment = disk.create(&self.folder.file(*last, SEGMENT))?;
             let size = (self.head.end - last) as usize;
@@ -159,7 +178,8 @@ impl Wal {
             // A damaged log may have been set aside. Unless that is over, this head would follow it.
             disk.sync_dir(&path).await?;
             // Its size changes, which a power cut could tear.
-            disk.replace(&path.join(HEAD_FILES[0]), &self.head.encode(), || Ok(())).await?;
+            let head = self.encode_head(&self.head, &self.last_tag);
+            disk.replace(&path.join(HEAD_FILES[0]), &head, || Ok(())).await?;
             // It may be unreadable, and then cannot be overwritten. It is created again below.
             let _ = disk.remove(&path.join(HEAD_FILES[1]));
             self.is_head_current = true;
@@ -186,7 +206,7 @@ impl Wal {
     /// Overwrites and syncs the head, and then its copy, which needs no space on a full disk. Returns
     /// the head's file.
     async fn sync_head(&self, head: WalHead) -> io::Result<DiskFile> {
-        let bytes = head.encode();
+        let bytes = self.encode_head(&head, &self.last_tag);
         let head_file = self.overwrite(HEAD_FILES[0], &bytes).await?;
         self.overwrite(HEAD_FILES[1], &bytes).await.map(|_| head_file)
     }

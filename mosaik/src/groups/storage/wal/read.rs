@@ -1,10 +1,11 @@
 //! Reads the write-ahead log, as far as its files are sound. It blocks, and writes nothing.
 
-use std::io;
+use std::{io, path::Path};
 
 use super::{
     SEGMENT,
     batch::{BatchRead, SegmentBytes},
+    chain::{self, BatchLink},
     head::{HEAD_FILES, WalHead},
     segment_bytes,
 };
@@ -12,13 +13,17 @@ use crate::{
     groups::{
         storage::{
             change::{GroupChange, decode_batch},
-            folder::{StoreFolder, is_absent},
+            folder::{FOLDER, StoreFolder, is_absent},
             parallel,
             snapshots::SNAPSHOT,
         },
-        types::error::storage::StorageError,
+        types::{encryption::Encryption, error::storage::StorageError},
     },
-    system::disk::{SECTOR, is_unreadable},
+    system::{
+        disk::{Disk, SECTOR, is_unreadable},
+        encryption::Cipher,
+    },
+    tickets::EpochsByName,
 };
 
 #[cfg(any(test, feature = "faults"))]
@@ -41,9 +46,14 @@ pub(in crate::groups::storage) struct WalContent {
     pub(super) end: u64,
     /// The bytes before `end` that may be only in the kernel's cache.
     pub(super) unsynced: Vec<u8>,
+    /// In an encrypted log: the place of each valid batch, and the epochs in the last.
+    pub(super) links: Vec<BatchLink>,
+    pub(in crate::groups::storage) epochs: EpochsByName,
 }
 
 impl WalContent {
+    /// Fails if the folder has a key, and the log has another or none. Without the key of an encrypted
+    /// log, it verifies only the checksums, and finds no changes.
     pub(in crate::groups::storage) fn read(folder: &StoreFolder) -> Result<Self, StorageError> {
         let mut content = Self { segments: folder.numbers(SEGMENT)?, ..Self::default() };
         let [head, copy] = HEAD_FILES.map(|name| read_head(folder, name));
@@ -63,8 +73,75 @@ impl WalContent {
             (head, _) => content.damage.push((0, head.err().unwrap_or_else(missing))),
         }
 
+        let key = folder.encryption.cipher().zip(content.head);
+        if let Some((_, head)) = key {
+            folder.encryption.check_key(&folder.path, head.fingerprint())?;
+        }
+
         content.read_segments(folder)?;
+        if let Some((cipher, head)) = key
+            && content.damage.is_empty()
+        {
+            content.damage.extend(content.find_broken_link(folder, cipher, &head));
+        }
         Ok(content)
+    }
+
+    /// Returns the first place at which sound batches and the head are not of one history.
+    fn find_broken_link(
+        &self,
+        folder: &StoreFolder,
+        cipher: &Cipher,
+        head: &WalHead,
+    ) -> Option<(u64, StorageError)> {
+        let defect = "it is of another copy of the log, or was changed";
+
+        // After a purge only the head vouches for the beginning.
+        let mut last = match self.links.first() {
+            Some(first) if first.position > 0 => first.previous,
+            _ => chain::first_tag(&head.owner),
+        };
+        let mut before_head = last;
+        for link in &self.links {
+            if link.previous != last {
+                let segment = self.segments.iter().rfind(|start| **start <= link.position);
+                let path = folder.file(segment.copied().unwrap_or(0), SEGMENT);
+                // What is missing is the batch before this one.
+                return Some((
+                    link.position.saturating_sub(1),
+                    StorageError::damaged(&path, defect),
+                ));
+            }
+            last = link.tag;
+            if link.position < head.end {
+                before_head = last;
+            }
+        }
+
+        let is_of_log = head.key.is_some_and(|(_, mac)| mac == head.mac(cipher, &before_head));
+        (!is_of_log).then(|| (0, StorageError::damaged(&folder.path.join(HEAD_FILES[0]), defect)))
+    }
+
+    /// Adds a batch whose checksum is right. Returns `None` if it is damaged nonetheless.
+    fn add_batch(
+        &mut self,
+        folder: &StoreFolder,
+        head: Option<&WalHead>,
+        position: u64,
+        body: &[u8],
+    ) -> Option<()> {
+        let changes = match folder.encryption.cipher() {
+            Some(cipher) => {
+                let (link, epochs, changes) = chain::decrypt(cipher, position, body)?;
+                self.links.push(link);
+                self.epochs = epochs;
+                changes
+            }
+            None if head.is_some_and(|head| head.key.is_some()) => Vec::new(),
+            None => decode_batch(body)?,
+        };
+        self.batches.push((position, changes));
+        Some(())
     }
 
     fn read_segments(&mut self, folder: &StoreFolder) -> Result<(), StorageError> {
@@ -74,8 +151,7 @@ impl WalContent {
 
         // A segment is created only once the one before is synced.
         let synced = self.head.map(|head| head.end).max(self.segments.last().copied()).unwrap_or(0);
-        let plain_end = self.head.map(|head| head.plain_end);
-        let read = |start: &u64| read_segment(folder, *start, synced, plain_end);
+        let read = |start: &u64| read_segment(folder, *start, synced, self.head.as_ref());
         let segments = parallel::map(self.segments.iter(), read);
 
         for (start, segment) in self.segments.clone().into_iter().zip(segments) {
@@ -83,6 +159,8 @@ impl WalContent {
             self.check_reaches(folder, start);
             self.batches.extend(segment.batches);
             self.damage.extend(segment.damage);
+            self.links.extend(segment.links);
+            self.epochs.extend(segment.epochs);
             self.end = segment.end;
             self.unsynced = segment.unsynced;
         }
@@ -97,6 +175,16 @@ impl WalContent {
             self.damage.push((self.end, missing));
         }
     }
+}
+
+/// Fails if the log in a data directory is of another storage key. It changes nothing.
+pub(crate) fn check_storage_key(
+    data_dir: &Path,
+    encryption: &Encryption,
+) -> Result<(), StorageError> {
+    let folder = StoreFolder::new(Disk::Real, &data_dir.join(FOLDER), encryption.clone());
+    let head = HEAD_FILES.into_iter().find_map(|name| read_head(&folder, name).ok()?.ok()?);
+    head.map_or(Ok(()), |head| encryption.check_key(&folder.path, head.fingerprint()))
 }
 
 /// Reads one of the head's files. The inner error is damage; the outer one keeps the log closed.
@@ -138,8 +226,9 @@ fn read_segment(
     folder: &StoreFolder,
     start: u64,
     synced: u64,
-    plain_end: Option<u64>,
+    head: Option<&WalHead>,
 ) -> Result<WalContent, StorageError> {
+    let plain_end = head.map(|head| head.plain_end);
     let path = folder.file(start, SEGMENT);
     let bytes = folder.disk.open(&path).and_then(|mut file| {
         read_around_bad_sectors(file.size()?, |offset, bytes| file.read_at(offset, bytes))
@@ -161,9 +250,8 @@ fn read_segment(
         };
 
         if let BatchRead::Whole { body, end } = read
-            && let Some(changes) = decode_batch(body)
+            && content.add_batch(folder, head, position, body).is_some()
         {
-            content.batches.push((position, changes));
             offset = end;
             continue;
         }

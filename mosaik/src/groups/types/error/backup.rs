@@ -15,9 +15,35 @@ pub enum BackupError {
     /// The group has ended on this node, or was never joined.
     #[error("the group has ended on this node; if it has failed, `failure()` and the log say why")]
     GroupTerminated,
-    /// The group is in a trust zone, whose sealed values must not reach a file.
-    #[error("a group in a trust zone has no backups, since they are not encrypted")]
+    /// The group is in a trust zone, and the node is not
+    /// [confidential](crate::network::NetworkBuilder::confidential) or has no data directory.
+    #[error(
+        "a group in a trust zone has no backups, except on a confidential node with a data directory"
+    )]
     InTrustZone,
+    /// The backup is encrypted, and the node lacks its key.
+    #[error(
+        "the backup is encrypted with a key that this node lacks: add that as an older storage key"
+    )]
+    OtherKey,
+    /// The backup or the group is in a trust zone, and the backup is not of this group.
+    #[error(
+        "the backup is not of this group: that of a trust zone is encrypted, and restores only in the \
+        same zone and under the same group key"
+    )]
+    OtherGroup,
+    /// The backup was made under a later policy document than this node has.
+    #[error(
+        "the backup was made under epoch {epoch} of the policy {policy}: publish that document or a \
+        later one first"
+    )]
+    #[non_exhaustive]
+    LaterPolicy {
+        /// The policy's name.
+        policy: String,
+        /// The epoch in the backup.
+        epoch: u64,
+    },
     /// The writer or the reader failed. A backup that was written in part cannot be restored.
     #[error("cannot write or read the backup: {0}")]
     Io(#[from] io::Error),

@@ -17,10 +17,11 @@ pub enum StorageError {
         network's builder"
     )]
     NoDataDir,
-    /// The group is in a trust zone, whose sealed values must not reach a file.
+    /// The group is in a trust zone, and the node is not
+    /// [confidential](crate::network::NetworkBuilder::confidential).
     #[error(
-        "a group in a trust zone cannot be stored on disk, since the files are not encrypted: \
-        keep it in memory"
+        "a group in a trust zone cannot be stored on disk, unless the node is confidential: \
+        give #[mosaik::main] a `storage_key`, or keep the group in memory"
     )]
     InTrustZone,
     /// The operating system refused an operation, or a write hangs ([`io::ErrorKind::TimedOut`]). A
@@ -67,6 +68,29 @@ pub enum StorageError {
         path: PathBuf,
         /// The node that wrote it.
         owner: PeerId,
+    },
+    /// The files are encrypted, and the node has no storage key.
+    #[error("{} is encrypted: give the node its storage key (--storage-key-file)", path.display())]
+    #[non_exhaustive]
+    KeyMissing {
+        /// The file or folder.
+        path: PathBuf,
+    },
+    /// The files are encrypted with another storage key than the node's.
+    #[error("{} is encrypted with another storage key: start with that one. To change the key, \
+        replace the members one by one with empty data directories", path.display())]
+    #[non_exhaustive]
+    OtherKey {
+        /// The file or folder.
+        path: PathBuf,
+    },
+    /// The node has a storage key, and the files are not encrypted.
+    #[error("{} is not encrypted, and this node has a storage key: replace the members one by one \
+        with empty data directories, or restore a backup into a new group", path.display())]
+    #[non_exhaustive]
+    NotEncrypted {
+        /// The file or folder.
+        path: PathBuf,
     },
     /// The stored state is of a `version` from which the state machine has no migration.
     #[error("the stored state has version {stored}, and this program has version {current}: run \

@@ -149,6 +149,10 @@ impl Cca {
 
     age_setters!();
 
+    pub(super) fn without_images(self) -> Self {
+        Self { initial: Vec::new(), ..self }
+    }
+
     fn check(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, TeeRefusal> {
         if self.initial.is_empty() {
             return Err(TeeRefusal::NothingRequired);

@@ -2,6 +2,8 @@
 
 #[cfg(feature = "snp")]
 mod amd;
+#[cfg(feature = "download")]
+mod download;
 #[cfg(feature = "tdx")]
 mod intel;
 mod refresh;
@@ -17,6 +19,8 @@ use std::{
 
 use tokio::time::Instant;
 
+#[cfg(feature = "download")]
+pub use self::download::Downloader;
 pub use self::refresh::{EndorsementRequest, EndorsementSource};
 use crate::{
     id::UniqueId,
@@ -50,6 +54,21 @@ pub struct Endorsements {
     /// The additions that are not on disk yet, by file name. Its lock orders the writes.
     #[debug(skip)]
     unsaved: Arc<Mutex<BTreeMap<String, Vec<u8>>>>,
+}
+
+/// A node's store, which its program may replace at any time, and the number of such replacements.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct NodeEndorsements(Arc<Mutex<(u64, Endorsements)>>);
+
+impl NodeEndorsements {
+    pub(crate) fn get(&self) -> (u64, Endorsements) {
+        self.0.lock().clone()
+    }
+
+    pub(crate) fn replace(&self, endorsements: Endorsements) {
+        let mut current = self.0.lock();
+        *current = (current.0 + 1, endorsements);
+    }
 }
 
 #[derive(Default)]

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, error::Error, fmt, time::Duration};
 use chrono::{DateTime, TimeDelta, Utc};
 use tokio::time::Instant;
 
-use super::{EndorsementError, Endorsements};
+use super::{EndorsementError, EndorsementTable, Endorsements};
 use crate::{system::clock, tickets::tee::hex};
 
 /// The most requests that wait for a refresh. Peers can cause them with made-up evidence.
@@ -109,17 +109,17 @@ impl Endorsements {
         let mut table = self.table.write();
         table.fetched_at.retain(|_, at| at.elapsed() < REFRESH_AFTER);
 
-        let held = std::iter::empty();
-        #[cfg(feature = "tdx")]
-        let held = held.chain(table.intel.expiries());
-        #[cfg(feature = "snp")]
-        let held = held.chain(table.amd.expiries());
-
         let soon = clock::now() + REFRESH_BEFORE;
         let is_due = |(request, expiry): &(EndorsementRequest, DateTime<Utc>)| {
             *expiry < soon || !table.fetched_at.contains_key(request)
         };
-        held.filter(is_due).map(|(request, _)| request).chain(table.missing.clone()).collect()
+        let due = table.expiries().filter(is_due).map(|(request, _)| request);
+        due.chain(table.missing.clone()).collect()
+    }
+
+    /// Returns the date at which the first collateral or revocation list expires.
+    pub(crate) fn first_expiry(&self) -> Option<DateTime<Utc>> {
+        self.table.read().expiries().map(|(_, expiry)| expiry).min()
     }
 
     /// Notes a request for the next refresh.
@@ -128,5 +128,16 @@ impl Endorsements {
         if missing.len() < MAX_MISSING {
             missing.insert(request);
         }
+    }
+}
+
+impl EndorsementTable {
+    fn expiries(&self) -> impl Iterator<Item = (EndorsementRequest, DateTime<Utc>)> {
+        let held = std::iter::empty();
+        #[cfg(feature = "tdx")]
+        let held = held.chain(self.intel.expiries());
+        #[cfg(feature = "snp")]
+        let held = held.chain(self.amd.expiries());
+        held
     }
 }

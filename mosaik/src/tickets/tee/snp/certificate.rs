@@ -136,6 +136,11 @@ impl RevocationList {
         self.parsed.tbs_cert_list.next_update.map_or(DateTime::<Utc>::MAX_UTC, date)
     }
 
+    /// Returns true once the list has failed a verification.
+    pub(in crate::tickets::tee) fn is_damaged(&self) -> bool {
+        self.signature_warning.is_completed()
+    }
+
     /// Returns true if `issuer` has signed the list. Warns once if the list only claims so.
     pub(in crate::tickets::tee) fn is_signed_by(&self, issuer: &Certificate) -> bool {
         let list = &self.parsed.tbs_cert_list;

@@ -181,6 +181,10 @@ impl Snp {
         self
     }
 
+    pub(super) fn without_images(self) -> Self {
+        Self { measurements: Vec::new(), ..self }
+    }
+
     fn check(&self, ticket: &[u8], peer: &PeerEntry) -> Result<Expiration, TeeRefusal> {
         if self.measurements.is_empty() {
             return Err(TeeRefusal::NothingRequired);

@@ -106,17 +106,26 @@ impl SnpReport {
     /// Looks up the certificate of the signing key, and requests a VCEK that is missing.
     pub(super) fn signer_in(&self, endorsements: &Endorsements) -> Option<Certificate> {
         let found = endorsements.snp_certificate(|signer| self.check_signer(signer).is_ok());
-        if found.is_none() && !self.is_by_cloud_key() {
-            let tcb = self.0.reported_tcb;
-            let id_length = if tcb.fmc.is_some() { 8 } else { 64 };
-            endorsements.request(EndorsementRequest::SnpCertificate {
-                product: self.product(),
-                chip_id: self.0.chip_id[..id_length].to_vec(),
-                tcb: self.tcb_versions(),
-                fmc: tcb.fmc,
-            });
+        if found.is_none() {
+            self.request_signer(endorsements);
         }
         found
+    }
+
+    /// Has the next refresh fetch the VCEK. A VLEK cannot be fetched.
+    pub(super) fn request_signer(&self, endorsements: &Endorsements) {
+        if self.is_by_cloud_key() {
+            return;
+        }
+
+        let tcb = self.0.reported_tcb;
+        let id_length = if tcb.fmc.is_some() { 8 } else { 64 };
+        endorsements.request(EndorsementRequest::SnpCertificate {
+            product: self.product(),
+            chip_id: self.0.chip_id[..id_length].to_vec(),
+            tcb: self.tcb_versions(),
+            fmc: tcb.fmc,
+        });
     }
 }
 

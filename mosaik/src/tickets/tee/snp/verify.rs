@@ -66,7 +66,15 @@ pub(super) fn verify(
         None => report.signer_in(trust.endorsements).ok_or(TeeRefusal::NoCollateral)?,
     };
     report.check_signer(&signer)?;
-    let until = trust.verify_chain(&signer, packed.issuer.as_deref(), now)?;
+    let until =
+        trust.verify_chain(&signer, packed.issuer.as_deref(), now).inspect_err(|refusal| {
+            // A certificate that was damaged in its download must give way to the next one.
+            if !matches!(refusal, TeeRefusal::Revoked | TeeRefusal::NoRevocationList)
+                && trust.endorsements.on_failed_certificate(signer.as_der())
+            {
+                report.request_signer(trust.endorsements);
+            }
+        })?;
     if !report.is_signed_by(&signer) {
         return Err(TeeRefusal::Signature);
     }

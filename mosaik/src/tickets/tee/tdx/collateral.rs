@@ -125,6 +125,15 @@ impl Collateral {
         })
     }
 
+    /// Returns the dates of the firmware levels of platforms, and of those of the quoting enclave.
+    pub(super) fn level_dates(&self) -> [Vec<DateTime<Utc>>; 2] {
+        [&self.tcb_info, &self.enclave_identity].map(|statement| {
+            let statement: serde_json::Value = serde_json::from_str(statement).unwrap_or_default();
+            let levels = statement["tcbLevels"].as_array().into_iter().flatten();
+            levels.filter_map(|level| level["tcbDate"].as_str()?.parse().ok()).collect()
+        })
+    }
+
     /// Combines two versions: the newer statements on firmware, and the newer of each revocation list.
     pub(in crate::tickets::tee) fn newest(mut both: [(&Self, &CollateralVersion); 2]) -> Self {
         both.sort_by_key(|(_, version)| (version.evaluation, version.issued_at));

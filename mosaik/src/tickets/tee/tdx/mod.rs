@@ -177,7 +177,8 @@ impl Tdx {
     }
 
     /// Accepts processors whose firmware is [out of date](TcbStatus::OutOfDate) for so long after the date
-    /// of that firmware: time to update machines.
+    /// of the first update that they lack: time to update machines. Intel's standard collateral reports an
+    /// update about a year after that date, so a shorter span needs its early collateral (`update=early`).
     #[must_use]
     pub fn allow_out_of_date_for(mut self, span: Duration) -> Self {
         self.tcb.out_of_date_for = Some(span);
@@ -237,6 +238,10 @@ impl Tdx {
         self.endorsements = Some(endorsements);
         self.policy.forget();
         self
+    }
+
+    pub(super) fn without_images(self) -> Self {
+        Self { baseline: MeasurementsCriteria::new(), variants: Vec::new(), ..self }
     }
 
     /// Returns true if every way to pass requires an `MRTD`.

@@ -112,7 +112,7 @@ pub(super) fn verify(
         measurements: quote.measurements(),
         status: claims.tcb.status.into(),
         evaluation: claims.tcb.eval_data_number,
-        tcb_date: tcb_date(&claims).ok_or(TeeRefusal::Collateral)?,
+        tcb_date: tcb_date(&claims, &collateral).ok_or(TeeRefusal::Collateral)?,
         tcb_svn: quote.report().tee_tcb_svn,
         settings: settings(&claims),
         advisories: claims.tcb.advisory_ids,
@@ -161,13 +161,18 @@ fn verify_to_roots(
         .unwrap_or(Err(TeeRefusal::UntrustedRoot))
 }
 
-/// Returns the date of the platform's TCB level, or the older one of a quoting enclave that is out of date.
-fn tcb_date(claims: &QuoteClaims) -> Option<DateTime<Utc>> {
+/// Returns the date of the first update that the platform or its quoting enclave lacks. A firmware's own date
+/// says nothing of when it became out of date, and counts only if the collateral lists no later one.
+fn tcb_date(claims: &QuoteClaims, collateral: &Collateral) -> Option<DateTime<Utc>> {
+    let [of_platforms, of_enclaves] = collateral.level_dates();
+    let next = |own, all: Vec<_>| all.into_iter().filter(|date| *date > own).min().unwrap_or(own);
+
     let platform = DateTime::from_timestamp(claims.platform.tcb_date_tag.try_into().ok()?, 0)?;
+    let platform = next(platform, of_platforms);
     let enclave = &claims.qe.tcb_level;
     match enclave.tcb_status.into() {
         TcbStatus::UpToDate => Some(platform),
-        _ => Some(platform.min(enclave.tcb_date.parse().ok()?)),
+        _ => Some(platform.min(next(enclave.tcb_date.parse().ok()?, of_enclaves))),
     }
 }
 

@@ -1,0 +1,45 @@
+//! A node's report about its attestation.
+
+use std::collections::BTreeMap;
+
+use chrono::{DateTime, TimeDelta, Utc};
+use serde::{Deserialize, Serialize};
+
+use crate::{id::UniqueId, transport::AccessRecord};
+
+/// The time before the expiry of collateral from which the log and `status` warn of it.
+const EXPIRY_WARNING: TimeDelta = TimeDelta::days(7);
+
+/// What a node runs, which policies it follows, and whom it refuses. It is empty without attestation.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct AttestationReport {
+    /// True if the node is [confidential](crate::network::NetworkBuilder::confidential).
+    pub is_confidential: bool,
+    /// The measurements in its ticket, such as `mrtd`, as hexadecimal digits.
+    pub measurements: BTreeMap<String, String>,
+    /// Its governed policies, by their names.
+    pub policies: BTreeMap<String, PolicyReport>,
+    /// The date at which the first collateral or revocation list in its endorsements expires.
+    pub collateral_expires: Option<DateTime<Utc>>,
+    /// The nodes that have failed their last check by attestation, at most 256. It may be one of them itself.
+    pub refusals: Vec<AccessRecord>,
+}
+
+/// A node's state of a governed policy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PolicyReport {
+    /// The epoch of its document; without one, the lowest that its data allows.
+    pub epoch: u64,
+    /// The id of its document's [ticket](crate::tickets::Ticket::id). Without one, it admits nobody.
+    pub document: Option<UniqueId>,
+}
+
+impl AttestationReport {
+    /// Returns the expiry of the collateral, if less than a week is left at this date.
+    #[must_use]
+    pub fn expiring_collateral(&self, now: DateTime<Utc>) -> Option<DateTime<Utc>> {
+        self.collateral_expires.filter(|date| date.signed_duration_since(now) < EXPIRY_WARNING)
+    }
+}

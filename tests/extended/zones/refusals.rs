@@ -1,0 +1,225 @@
+//! Nodes that attestation refuses: their readiness, the reports and the log, and three months of renewals.
+
+use std::{error::Error, time::Duration};
+
+use chrono::{DateTime, TimeDelta, Utc};
+use mosaik::{
+    collections::{CollectionConfig, Map},
+    tee::{EndorsementRequest, EndorsementSource, Endorsements},
+    testing::{Faults, simulate},
+    tickets::Expiration,
+};
+use mosaik_tests::{node_log::NodeLog, within};
+use simulated_tee::{Validity, tdx::TcbEvaluation};
+use tokio::time::Instant;
+use tracing::Level;
+
+use super::*;
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+fn now() -> DateTime<Utc> {
+    let Expiration::At(now) = Expiration::in_n_hours(0) else { unreachable!() };
+    now
+}
+
+fn map(node: &Network, quorum: usize) -> Map<u64, u64> {
+    Map::new_with_config(
+        node,
+        "map",
+        CollectionConfig::default()
+            .zone("bids")
+            .with_quorum(mosaik::groups::Quorum::Strict(quorum)),
+    )
+}
+
+/// Runs a node on a machine with this image, in a zone that allows another one or the same.
+async fn boot(node: &Network, image: u8, allowed: u8) {
+    Domain { mrtd: [image; 48], ..Domain::default() }
+        .host(node)
+        .install_own_ticket()
+        .await
+        .unwrap();
+    node.zones()
+        .define(TrustZone::new("bids").require(Domain::validator().require_mrtd([allowed; 48])));
+}
+
+#[mosaik::network_test(sim)]
+async fn node_of_a_refused_image_is_ready_unless_it_serves_in_the_zone(node: Network) {
+    let log = NodeLog::listen();
+    boot(&node, 2, 1).await;
+    let _consumer = node.streams().consumer::<u64>().zone("bids").build();
+    within(secs(15), "readiness", node.readiness().wait()).await.unwrap();
+
+    let handler = node.functions().handler().with_function_id("simulate").zone("bids");
+    let handler = handler.serve(async |bid: u64, _| Ok::<_, ()>(bid));
+    let is_refused =
+        || node.readiness().reasons() == ["the zone \"bids\" refuses this node: measurement"];
+    eventually(secs(1), "the refusal", is_refused).await;
+    assert_eq!(log.count("refuses this node"), 0);
+    sleep(secs(30)).await;
+    assert_eq!(log.count("refuses this node: measurement"), 1);
+
+    drop(handler);
+    eventually(secs(1), "readiness", || node.readiness().is_ready()).await;
+}
+
+#[mosaik::network_test(sim)]
+async fn refused_nodes_do_not_count_as_founders(nodes: [Network; 6]) {
+    let mut maps = Vec::new();
+    for (node, image) in nodes.iter().zip([2, 2, 2, 1, 1, 1]) {
+        boot(node, image, 1).await;
+        maps.push(map(node, 3));
+        sleep(secs(1)).await;
+    }
+    within(secs(30), "the founding", maps[3].when().online()).await;
+}
+
+#[test]
+fn node_that_pins_other_measurements_founds_nothing_and_says_why() {
+    simulate(1, async |simulation| {
+        let first = simulation.builder().build().await.unwrap();
+        boot(&first, 1, 1).await;
+        let of_first = map(&first, 1);
+        of_first.when().online().await;
+
+        // Each allows only its own measurements, as with `Tdx::from_local`.
+        let other = simulation.builder().build().await.unwrap();
+        other.discovery().dial(first.local().addr()).await;
+        boot(&other, 2, 2).await;
+        let of_other = map(&other, 1);
+        assert!(timeout(secs(120), of_other.when().online()).await.is_err());
+        let reasons = other.readiness().reasons().concat();
+        assert!(reasons.contains("the zone \"bids\" has another policy on"), "{reasons}");
+        assert!(first.readiness().is_ready());
+
+        first.shutdown().await;
+        within(secs(30), "the founding", other.readiness().wait()).await.unwrap();
+    });
+}
+
+#[test]
+fn end_of_collateral_is_warned_of_and_named_and_no_clock_is_blamed() {
+    for cause in ["collateral_expired", "tcb_status"] {
+        simulate(1, async |simulation| {
+            let (log, nodes) = (NodeLog::listen_at(Level::INFO), simulation.nodes(3).await);
+            let lasts =
+                if cause == "tcb_status" { TimeDelta::days(30) } else { TimeDelta::seconds(15) };
+            let validity = Validity { from: now() - TimeDelta::days(1), until: now() + lasts };
+            let collateral = TcbEvaluation { validity, ..TcbEvaluation::default() };
+            let endorsements = collateral.endorsements();
+
+            let mut maps = Vec::new();
+            for node in &nodes {
+                let tdx = Domain::validator().with_endorsements(endorsements.clone());
+                node.zones().define(TrustZone::new("bids").require(tdx));
+                Domain::default().host(node).set_endorsements(endorsements.clone());
+                node.tee().install_own_ticket().await.unwrap();
+                maps.push(map(node, 3));
+            }
+            sleep(secs(10)).await;
+            let report = async || nodes[0].inspector().status(nodes[1].local().id()).await.unwrap();
+            let is_warned = report().await.attestation.expiring_collateral(now()).is_some();
+            assert_eq!(
+                [is_warned, log.count("collateral expires at") > 0],
+                [cause != "tcb_status"; 2]
+            );
+
+            if cause == "tcb_status" {
+                let newer = TcbEvaluation { status: "OutOfDate", evaluation: 21, ..collateral };
+                endorsements.add(&newer.collateral()).unwrap();
+            }
+            sleep(secs(70)).await;
+
+            let report = report().await;
+            let refusals = &report.attestation.refusals;
+            assert!(
+                !refusals.is_empty() && refusals.iter().all(|record| record.reason == cause),
+                "{refusals:?}"
+            );
+            assert!(report.health.unwrap().unready.concat().contains(cause));
+            assert_eq!(log.count("not_yet_valid"), 0, "{}", log.lines());
+        });
+    }
+}
+
+#[mosaik::network_test(sim, timeout = "1h")]
+async fn renewal_under_a_clock_that_is_ahead_interrupts_no_stream(nodes: [Network; 2]) {
+    let producer =
+        nodes[0].streams().producer::<u64>().require_ticket(Domain::validator()).build().unwrap();
+    let _consumer = nodes[1].streams().consume::<u64>();
+    Domain::default().host(&nodes[1]).with_lifetime(secs(600)).install_own_ticket().await.unwrap();
+    producer.when().subscribed().await;
+
+    nodes.set_clock_ahead(1, secs(30));
+    assert!(timeout(secs(1000), producer.when().unsubscribed()).await.is_err());
+    assert_eq!(nodes[1].discovery().me().tickets().len(), 1);
+}
+
+/// Issues collateral for 30 days, which from a time on revokes the processor 3.
+struct Manufacturer {
+    revokes_at: Instant,
+}
+
+impl EndorsementSource for Manufacturer {
+    async fn fetch(&self, _: &EndorsementRequest) -> Result<Vec<u8>, Box<dyn Error + Send + Sync>> {
+        let validity =
+            Validity { from: now() - TimeDelta::hours(1), until: now() + TimeDelta::days(30) };
+        let revoked = Vec::from_iter((Instant::now() >= self.revokes_at).then_some(3));
+        Ok(TcbEvaluation { validity, revoked, ..TcbEvaluation::default() }.collateral())
+    }
+}
+
+/// Runs a zone with renewals, daily collateral, a clock that is 30 s ahead, and a revocation after two thirds.
+fn run_for_days(days: u32) {
+    simulate(1, async |simulation| {
+        let nodes = simulation.nodes(4).await;
+        let revokes_at = Instant::now() + 16 * days * HOUR;
+        for (processor, node) in (0..).zip(&nodes) {
+            let (store, manufacturer) = (Endorsements::new(), Manufacturer { revokes_at });
+            let tdx = Domain::validator().with_endorsements(store.clone());
+            node.zones().define(TrustZone::new("bids").require(tdx));
+            Domain { processor, ..Domain::default() }.host(node).set_endorsements(store.clone());
+
+            // The first ticket finds the collateral missing, and the first refresh fetches it.
+            node.tee().ticket().await.unwrap();
+            store.refresh(&manufacturer).await.unwrap();
+            node.tee().install_own_ticket().await.unwrap();
+            tokio::spawn(async move {
+                loop {
+                    sleep(secs(300)).await;
+                    store.refresh(&manufacturer).await.unwrap();
+                }
+            });
+        }
+
+        let producer = nodes[0].streams().producer::<u64>().zone("bids").build().unwrap();
+        let consumers = [1, 3].map(|at| nodes[at].streams().consumer::<u64>().zone("bids").build());
+        let maps = [0, 1, 2].map(|at| map(&nodes[at], 3));
+        sleep(secs(30)).await;
+        nodes.set_clock_ahead(1, secs(30));
+
+        let revoked = async {
+            consumers[1].when().unsubscribed().await;
+            let delay =
+                Instant::now().checked_duration_since(revokes_at).expect("it was cut off before");
+            println!("the revoked node was out after {delay:.0?}");
+            assert!(delay < 24 * HOUR + secs(180));
+        };
+        let offline = maps.iter().map(|map| Box::pin(map.when().offline()));
+        tokio::select! {
+            () = consumers[0].when().unsubscribed() => panic!("the stream has paused on day {}", simulation.elapsed().as_secs() / 86_400),
+            _ = mosaik::futures::future::select_all(offline) => panic!("the map has paused at {:?}", simulation.elapsed()),
+            (out, ()) = async { tokio::join!(timeout(24 * days * HOUR, revoked), sleep(24 * days * HOUR)) } => out.unwrap(),
+        }
+        assert_eq!(producer.consumers().count(), 1);
+        maps[1].insert(1, 1).await.unwrap();
+    });
+}
+
+#[test]
+#[ignore = "long"]
+fn zone_runs_for_days_without_a_pause() {
+    let days = std::env::var("ZONE_DAYS").map_or(3, |days| days.parse().unwrap());
+    run_for_days(days);
+}
