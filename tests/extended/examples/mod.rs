@@ -1,6 +1,7 @@
 //! The examples, as the processes that users start.
 
 mod attested;
+mod auction;
 mod bootstrap;
 mod calculator;
 mod counter;

@@ -1,0 +1,91 @@
+//! The work of each role.
+
+use std::{future::pending, time::Duration};
+
+use anyhow::{Context, Result};
+use mosaik::{
+    Network,
+    collections::{CollectionConfig, Map},
+    futures::TryStreamExt,
+    groups::{ClientOf, Connect, Storage},
+};
+
+use crate::auction::{Bid, Book, bid, close, key, round, simulate};
+
+/// The public board: the bidder and the amount that have won each round.
+pub type Board = Map<u64, (String, u64)>;
+
+pub const BOARD: &str = "auction.board";
+
+pub fn on_disk() -> CollectionConfig {
+    CollectionConfig::default().with_storage(Storage::Disk)
+}
+
+/// Takes requests from outside the zone. A real bidder would verify the gateway's attestation first.
+pub async fn gateway(network: Network) -> Result<()> {
+    let zone = network.zones().get("bids").context("`main` defines the zone")?;
+    let (client, simulate) = (Book::client(&network, key()), simulate::caller(&network));
+    client.online().or_ended().await?;
+    simulate.when().available().await;
+
+    let book = client.clone();
+    let _bids = bid::serve_with(&network, move |(id, bidder, amount, bundle), _| {
+        let (book, simulate) = (book.clone(), simulate.clone());
+        let bid = zone.seal(Bid { amount, bidder, bundle });
+        async move {
+            if !simulate.call(bid.clone()).await? {
+                return Err("the bid has no amount, or is too long".into());
+            }
+            Ok(book.place(id, bid).await?.ok_or("another bid has this id")?)
+        }
+    })?;
+
+    let book = client.clone();
+    let _rounds = round::serve_with(&network, move |(), _| {
+        let book = book.clone();
+        async move { Ok(book.open_round().await?) }
+    })?;
+
+    let _closings = close::serve_with(&network, move |signature, _| {
+        let book = client.clone();
+        async move {
+            let is_closed = book.close(signature).await?;
+            is_closed.then_some(()).ok_or("that is no signature over the open round".into())
+        }
+    })?;
+    pending().await
+}
+
+pub async fn simulator(network: Network) -> Result<()> {
+    let _handler = simulate::serve(&network)?;
+    pending().await
+}
+
+pub async fn book(network: Network) -> Result<()> {
+    let member = Book::join(&network, key());
+    member.when().online().or_ended().await?;
+    pending().await
+}
+
+pub async fn board(network: Network) {
+    let board = Board::new_with_config(&network, BOARD, on_disk());
+    let book = Book::client(&network, key());
+    loop {
+        // A subscription ends with its group's history, as at a restore.
+        if let Err(error) = publish_winners(&book, &board).await {
+            tracing::warn!("the board subscribes again: {error}");
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
+
+async fn publish_winners(book: &ClientOf<Book>, board: &Board) -> Result<()> {
+    let mut winners = book.winners().subscribe_or_wait("board");
+    while let Some(delivery) = winners.try_next().await? {
+        let (round, winner) = (*delivery).clone();
+        let winner = winner.map(|bid| (bid.bidder, bid.amount));
+        board.insert(round, winner.declassify("the winner of a closed round is public")).await?;
+        drop(delivery.done().await?);
+    }
+    Ok(())
+}
