@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Cuts the power of three members on real ext4, and freezes the leader's disk.
 
-    tests/ext4.py PROGRAM [--cuts 20] [--seed 1]
+    tests/ext4.py PROGRAM [--cuts 20] [--seed 1] [--encrypted]
 
 PROGRAM is `stored-node` of this package. Each member has a loop device of its own, so this needs
 root. The status is 0 if nothing was lost, 1 on a violation, and 77 if the run is skipped.
@@ -157,6 +157,7 @@ def main() -> int:
     parser.add_argument("program")
     parser.add_argument("--cuts", type=int, default=20)
     parser.add_argument("--seed", type=int, default=1)
+    parser.add_argument("--encrypted", action="store_true")
     args = parser.parse_args()
     has_tools = shutil.which("mkfs.ext4") and shutil.which("fsfreeze")
     if os.geteuid() != 0 or not has_tools or not os.path.exists("/dev/loop-control"):
@@ -164,6 +165,11 @@ def main() -> int:
         return SKIPPED
     with tempfile.TemporaryDirectory(prefix="mosaik-ext4-") as root:
         members = [Member(Path(root), name, args.program) for name in "abc"]
+        if args.encrypted:
+            key = Path(root) / "storage.key"
+            key.write_text(os.urandom(32).hex())
+            for member in members:
+                member.command += ["--storage-key-file", str(key)]
         try:
             campaign(members, args.cuts, random.Random(args.seed))
         finally:

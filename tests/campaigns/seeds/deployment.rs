@@ -46,6 +46,16 @@ fn outsiders_do_not_block_the_founding() {
     assert_passes(&[DeploymentEvent::Outsiders(3)]);
 }
 
+#[test]
+fn confidential_bank_gets_a_new_image_and_is_restored_and_recovered() {
+    let procedures = [Procedure::RollOutImage, Procedure::Restore, Procedure::Recover(0)];
+    let procedures = procedures.map(DeploymentEvent::Procedure);
+    assert_passes(
+        &[&[DeploymentEvent::Confidential, DeploymentEvent::Outsiders(3)][..], &procedures]
+            .concat(),
+    );
+}
+
 /// Runs the events of a seed that have these numbers.
 fn assert_seed_passes(seed: u64, numbers: &[usize]) {
     let all = DeploymentPlan::new(seed).events;

@@ -54,11 +54,11 @@ macro_rules! version {
             use futures::future::BoxFuture;
             use mosaik::{
                 Bytes, Network,
-                groups::{GroupReaderOf, Observe, Offset, Outbox, When},
+                groups::{Configure, GroupReaderOf, Offset, Outbox, When},
             };
             use mosaik_extended_tests::ledger::staff;
 
-            use super::{BankCopy, Batch, Books, key};
+            use super::{super::confidential::zone_of, BankCopy, Batch, Books, key};
 
             #[mosaik::group_state(
                 "campaign.bank",
@@ -115,11 +115,11 @@ macro_rules! version {
             pub(in super::super) fn open(node: &Network, is_reader: bool) -> Arc<dyn BankCopy> {
                 match is_reader {
                     true => {
-                        let reader = Bank::reader(node, key());
+                        let reader = Bank::reader_as(node, key(), zone_of(node));
                         reader.set_max_staleness(Duration::from_secs(10));
                         Arc::new(reader)
                     }
-                    false => Arc::new(Bank::join(node, key())),
+                    false => Arc::new(Bank::join_as(node, key(), zone_of(node))),
                 }
             }
 

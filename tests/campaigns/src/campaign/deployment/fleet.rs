@@ -12,6 +12,7 @@ use mosaik_extended_tests::ledger::employ;
 use super::{
     Place,
     bank::{self, Books},
+    confidential,
     journal::Journal,
     program::Program,
 };
@@ -25,6 +26,8 @@ pub(super) struct Release {
     pub(super) build: u32,
     pub(super) has_new_types: bool,
     pub(super) rotated_keys: Option<RotatedKeys>,
+    /// It is set if the machines are confidential.
+    pub(super) image: Option<u8>,
 }
 
 impl Release {
@@ -34,6 +37,17 @@ impl Release {
             Some(keys) => builder.with_rotated_keys(bank::NAME, keys),
             None => builder,
         }
+    }
+
+    async fn start(self, node: &Network, place: Place, journal: &Journal) -> Program {
+        match (self.image, place) {
+            (Some(_), Place::Outsider(_)) => {
+                confidential::attest(node, confidential::FOREIGN_IMAGE).await
+            }
+            (Some(image), _) => confidential::attest(node, image).await,
+            (None, _) => {}
+        }
+        Program::start(node, place, self.has_new_types, journal)
     }
 }
 
@@ -69,12 +83,15 @@ impl Fleet {
 
     /// Starts a machine with an empty disk.
     pub(super) async fn add(&mut self, place: Place, flags: fn(NetworkBuilder) -> NetworkBuilder) {
-        let builder = self.simulation.builder_with_disk().with_roles(place.roles());
+        let mut builder = self.simulation.builder_with_disk().with_roles(place.roles());
+        if self.release.image.is_some() {
+            builder = confidential::configure(builder);
+        }
         let node = flags(self.release.configure(builder)).build().await.expect("a node starts");
         tracing::info!(?place, id = %node.local().id().fmt_short(), "a new machine");
         let _ = node.discovery().dial(self.operator().local().addr()).await;
 
-        let program = Program::start(&node, place, self.release.has_new_types, &self.journal);
+        let program = self.release.start(&node, place, &self.journal).await;
         let machine =
             Machine { node: self.nodes.len(), release: self.release, program: Some(program) };
         self.machines.insert(place, machine);
@@ -92,7 +109,7 @@ impl Fleet {
         self.nodes.swap(OPERATOR + 1, machine.node);
 
         let node = &self.nodes[machine.node];
-        machine.program = Some(Program::start(node, place, release.has_new_types, &self.journal));
+        machine.program = Some(release.start(node, place, &self.journal).await);
     }
 
     /// Returns the running machines that belong to the deployment.

@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `plan.rs` | the events of a seed |
 //! | `bank.rs` | the group, in two versions of its types |
+//! | `confidential.rs` | the policy and the zone of the plans whose machines are confidential |
 //! | `program.rs` | the work of each role |
 //! | `journal.rs` | the observations of all nodes, and the promises that they must keep |
 //! | `fleet.rs` | starts and stops the machines |
@@ -13,6 +14,7 @@
 //! | `procedures.rs` | the guide's procedures |
 
 mod bank;
+mod confidential;
 mod fleet;
 mod journal;
 mod plan;

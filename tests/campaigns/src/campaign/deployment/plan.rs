@@ -65,6 +65,8 @@ pub enum Procedure {
     Rotate,
     /// Erases the bank's history.
     Scrub,
+    /// On confidential machines: allows another image, rolls it out, and shuts the previous one out.
+    RollOutImage,
 }
 
 /// One event of a plan. Times are in seconds, from the end of the founding.
@@ -72,6 +74,9 @@ pub enum Procedure {
 pub enum DeploymentEvent {
     /// This many outsiders start before all other nodes.
     Outsiders(u8),
+    /// All machines are confidential, and the bank is in a trust zone. Their clocks are wrong by 30 s at most,
+    /// since attested tickets have dates.
+    Confidential,
     /// A fault, which overlaps with any other event.
     Fault {
         /// Its start.
@@ -152,6 +157,12 @@ impl DeploymentPlan {
             }
         }
 
+        if rng.random_ratio(1, 3) {
+            events.push(DeploymentEvent::Confidential);
+            if rng.random_ratio(1, 2) {
+                events.push(DeploymentEvent::Procedure(Procedure::RollOutImage));
+            }
+        }
         Self { seed, events }
     }
 

@@ -8,10 +8,11 @@ use mosaik::{
     groups::{Consistency, KeptResponses},
     network::{NetworkBuilder, RotatedKeys},
     testing::Faults,
+    tickets::PolicyDocument,
 };
 use tokio::time::sleep;
 
-use super::{Place, Procedure, bank, fleet::Release, run::DeploymentRun};
+use super::{Place, Procedure, bank, confidential, fleet::Release, run::DeploymentRun};
 use crate::secs;
 
 const NEW_KEY: &str = "the bank's second key";
@@ -38,7 +39,35 @@ impl DeploymentRun {
             Procedure::Recover(survivor) => self.recover(Place::Member(survivor)).await,
             Procedure::Rotate => self.rotate().await,
             Procedure::Scrub => self.scrub().await,
+            Procedure::RollOutImage => self.roll_out_image().await,
         }
+    }
+
+    async fn roll_out_image(&self) -> Result<()> {
+        let Some(old) = self.fleet.lock().await.release.image else { return Ok(()) };
+        self.publish(&confidential::document(2, &[old, old + 1])).await?;
+        self.roll_out(|release| {
+            (release.build, release.image) = (release.build + 1, Some(old + 1))
+        })
+        .await?;
+        self.publish(&confidential::document(3, &[old + 1])).await
+    }
+
+    /// `mosaik policy publish`, until all nodes that run have adopted the document.
+    async fn publish(&self, document: &PolicyDocument) -> Result<()> {
+        self.fleet.lock().await.operator().discovery().replace_ticket(document.ticket())?;
+        self.until(async || {
+            let peers = Vec::from_iter(
+                self.fleet.lock().await.running().map(|(_, node)| node.local().id()),
+            );
+            for peer in peers {
+                let policies = self.inspector.status(peer).await?.attestation.policies;
+                let epoch = policies.get(document.policy()).map(|policy| policy.epoch);
+                ensure!(epoch == Some(document.epoch()), "{} is at {epoch:?}", peer.fmt_short());
+            }
+            Ok(())
+        })
+        .await
     }
 
     async fn roll_out(&self, change: impl FnOnce(&mut Release)) -> Result<()> {

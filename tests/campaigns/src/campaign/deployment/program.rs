@@ -7,7 +7,7 @@ use futures::{FutureExt, StreamExt, TryStreamExt};
 use mosaik::{
     Bytes, Network,
     collections::{CollectionClient, CollectionConfig, LockGuard, Locks, Map, Topic},
-    groups::{ClientOf, Connect, Storage},
+    groups::{ClientOf, Configure, Storage},
     network::{Readiness, Roles},
     pipelines::{ItemError, Pipeline},
     streams::{Consumer, Producer},
@@ -21,6 +21,7 @@ use tokio::{
 use super::{
     Place,
     bank::{self, BankCopy, Batch, first::Bank},
+    confidential::zone_of,
     journal::{Journal, Service},
 };
 use crate::secs;
@@ -124,7 +125,8 @@ impl Program {
     }
 
     fn start_api(&mut self, node: &Network) {
-        let (bank, task) = (Bank::client(node, bank::key()), || self.task.clone());
+        let (bank, task) =
+            (Bank::client_as(node, bank::key(), zone_of(node)), || self.task.clone());
         let (topic, locks, map) = open_collections(node);
 
         self.tasks.spawn(task().pay(bank.clone()));
@@ -136,7 +138,7 @@ impl Program {
     }
 
     fn start_feeder(&mut self, node: &Network) {
-        let bank = Bank::client(node, bank::key());
+        let bank = Bank::client_as(node, bank::key(), zone_of(node));
         let topic = Topic::<u64>::client(node, "campaign.deposits");
         let imports = imports::open(node, &bank);
 
@@ -150,7 +152,8 @@ impl Program {
     }
 
     fn start_worker(&mut self, node: &Network) {
-        let (bank, task) = (Bank::client(node, bank::key()), || self.task.clone());
+        let (bank, task) =
+            (Bank::client_as(node, bank::key(), zone_of(node)), || self.task.clone());
         let (topic, locks, map) = open_collections(node);
 
         self.tasks.spawn(task().send_mail(bank));

@@ -80,6 +80,9 @@ impl DeploymentRun {
 
     async fn found(&self, events: &[DeploymentEvent]) -> Result<()> {
         let mut fleet = self.fleet.lock().await;
+        if events.contains(&DeploymentEvent::Confidential) {
+            fleet.release.image = Some(super::confidential::FIRST_IMAGE);
+        }
         for event in events {
             if let DeploymentEvent::Outsiders(count) = *event {
                 for outsider in 0..count {
@@ -111,7 +114,13 @@ impl DeploymentRun {
 
     /// Returns the index of the node that the fault has hit, if one runs at this place.
     async fn begin_fault(&self, fault: MachineFault, place: Place) -> Option<usize> {
-        let Fleet { nodes, machines, .. } = &mut *self.fleet.lock().await;
+        let Fleet { nodes, machines, release, .. } = &mut *self.fleet.lock().await;
+        let fault = match (fault, release.image) {
+            (MachineFault::WrongClock(skew), Some(_)) => {
+                MachineFault::WrongClock(skew.clamp(-30, 30))
+            }
+            _ => fault,
+        };
         let node = machines.get(&place).filter(|machine| machine.program.is_some())?.node;
         let cut_off = |side: &[usize]| {
             let others = Vec::from_iter((1..nodes.len()).filter(|other| !side.contains(other)));

@@ -103,8 +103,18 @@ struct Run {
     stopped: bool,
 }
 
+async fn encrypted_nodes(simulation: &Simulation, count: usize) -> Vec<Network> {
+    let builder = simulation.builder_with_disk().with_storage_key([7; 32]);
+    let nodes = futures::future::try_join_all((0..count).map(|_| builder.clone().build())).await;
+    let nodes = nodes.expect("the nodes start");
+    mosaik_tests::discover_all(&nodes).await;
+    nodes
+}
+
+/// Runs a plan. The disks of an odd seed are encrypted.
 pub async fn run(simulation: Simulation, seed: u64, plan: Plan) -> Outcome {
     let nodes = match plan.has_disks {
+        true if seed % 2 == 1 => encrypted_nodes(&simulation, plan.nodes).await,
         true => simulation.nodes_with_disks(plan.nodes).await,
         false => simulation.nodes(plan.nodes).await,
     };
