@@ -25,6 +25,7 @@ async fn main() {
     reopen::child().await;
     let mut figures = Figures::from_args("disk");
     writes(&mut figures).await;
+    encrypted_writes(&mut figures).await;
     reopen::all(&mut figures).await;
     figures.finish();
 }
@@ -55,6 +56,23 @@ async fn writes(figures: &mut Figures) {
         figures
             .compare(&format!("write/{in_flight}-in-flight"), Unit::PerSecond, goal, ours, twin)
             .await;
+    }
+}
+
+/// Commands at the leader with a storage key, beside the same group without one.
+async fn encrypted_writes(figures: &mut Figures) {
+    let found = async |root: &TempDir, is_encrypted| {
+        let nodes = cluster::nodes_with(3, Some(root.path()), is_encrypted).await;
+        Cluster::<Counter>::found_on(nodes).await
+    };
+    let roots = [directory(), directory()];
+    let (encrypted, plain) = (found(&roots[0], true).await, found(&roots[1], false).await);
+
+    for (in_flight, bytes) in [(1, 64), (64, 64), (1024, 64), (64, 4096)] {
+        let ours = async |span| load::commands(encrypted.leader(), span, in_flight, bytes).await[0];
+        let twin = async |span| load::commands(plain.leader(), span, in_flight, bytes).await[0];
+        let name = format!("encrypted/write/{in_flight}-of-{bytes}B");
+        figures.compare(&name, Unit::PerSecond, Goal::Ratio(0.9), ours, twin).await;
     }
 }
 

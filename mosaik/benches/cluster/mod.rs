@@ -75,15 +75,18 @@ pub fn command(size: usize) -> Bytes {
 
 /// Starts a node that peers can only find by its address.
 pub async fn node(name: UniqueId) -> Network {
-    node_in(name, None).await
+    node_in(name, None, false).await
 }
 
-async fn node_in(name: UniqueId, data_dir: Option<PathBuf>) -> Network {
+async fn node_in(name: UniqueId, data_dir: Option<PathBuf>, is_encrypted: bool) -> Network {
     let config = discovery::Config::builder().with_local(false);
     let loopback = "127.0.0.1:0".parse().expect("an address");
     let mut builder = Network::builder(name).offline().bind(loopback).with_discovery(config);
     if let Some(data_dir) = data_dir {
         builder = builder.data_dir(data_dir).with_storage(Storage::Disk);
+    }
+    if is_encrypted {
+        builder = builder.with_storage_key([7; 32]);
     }
     builder.build().await.expect("a node")
 }
@@ -95,10 +98,17 @@ pub async fn nodes(count: usize) -> Vec<Network> {
 
 /// The same; with `root`, each keeps its groups on disk in a folder of it.
 pub async fn nodes_in(count: usize, root: Option<&Path>) -> Vec<Network> {
+    nodes_with(count, root, false).await
+}
+
+/// The same, with or without a storage key.
+pub async fn nodes_with(count: usize, root: Option<&Path>, is_encrypted: bool) -> Vec<Network> {
     let name = UniqueId::random();
-    let nodes =
-        join_all((0..count).map(|at| node_in(name, root.map(|root| root.join(at.to_string())))))
-            .await;
+    let nodes = join_all(
+        (0..count)
+            .map(|at| node_in(name, root.map(|root| root.join(at.to_string())), is_encrypted)),
+    )
+    .await;
     for node in &nodes[1..] {
         node.discovery().dial(nodes[0].local().addr()).await;
     }

@@ -1,5 +1,6 @@
 //! The time from the start of a process until it serves 1 GiB that it held when it was killed. The
-//! twin reads the same files into memory; both find them in the page cache.
+//! twin reads the same files into memory; both find them in the page cache. The twin of a node with a
+//! storage key is one without.
 
 use std::{
     env, fs,
@@ -21,6 +22,8 @@ use crate::{
 };
 
 const CHILD: &str = "--reopen";
+/// Precedes the name of the content if the child has a storage key.
+const ENCRYPTED: &str = "encrypted-";
 const GIB: usize = 1 << 30;
 /// The number of groups needed to hold 1 GiB of log without triggering a snapshot.
 const GROUPS: usize = 20;
@@ -75,6 +78,21 @@ pub async fn all(figures: &mut Figures) {
         };
         figures.compare(&name, Unit::Seconds, Goal::Ratio(2.0), ours, twin).await;
     }
+
+    for content in ["logs", "snapshot"] {
+        let name = format!("encrypted/open/1GiB-{content}");
+        if !figures.wants(&name) {
+            continue;
+        }
+        let with_key = format!("{ENCRYPTED}{content}");
+        let (encrypted, plain) = (crate::directory(), crate::directory());
+        run_and_kill(&with_key, "fill", encrypted.path());
+        run_and_kill(content, "fill", plain.path());
+
+        let ours = async |_| GIB as f64 / run_and_kill(&with_key, "open", encrypted.path());
+        let twin = async |_| GIB as f64 / run_and_kill(content, "open", plain.path());
+        figures.compare(&name, Unit::BytesPerSecond, Goal::Ratio(0.7), ours, twin).await;
+    }
 }
 
 fn files(directory: &Path) -> impl Iterator<Item = PathBuf> {
@@ -103,12 +121,12 @@ pub async fn child() {
         return;
     };
     let (directory, fills) = (Path::new(directory), action == "fill");
-    let node = &cluster::nodes_in(1, Some(directory)).await[0];
+    let node = &cluster::nodes_with(1, Some(directory), content.starts_with(ENCRYPTED)).await[0];
     let consensus = ConsensusConfig::builder()
         .with_forward_timeout(Duration::from_secs(60))
         .build()
         .expect("valid");
-    if content == "logs" {
+    if content.ends_with("logs") {
         let join = |key: usize| {
             cluster::join(node, &key.to_string(), 1, Counter::default(), consensus.clone())
         };
