@@ -105,7 +105,8 @@ impl Tee {
     }
 
     /// Shows and stores each document that the node adopts. A slow disk must not delay the first, or peers
-    /// would shut the node out. That is safe: the log has the epoch, so a crash brings no older document back.
+    /// would shut the node out. That is safe with a storage key: each later batch of the log has the epoch, so
+    /// a crash brings back no document that is older than the data.
     async fn keep_policy(self, policy: Arc<Policy>) {
         let mut adopted = policy.adopted.subscribe();
         let mut unstored = adopted.clone();

@@ -176,7 +176,7 @@ impl Tee {
 
     /// Issues a ticket and shows it to peers. The node renews it after two thirds of its lifetime and when the
     /// endorsements change, until the program removes or replaces it. The previous ticket stays for two minutes
-    /// after each renewal. Cancel safe.
+    /// after each renewal, or for a third of the lifetime if that is shorter. Cancel safe.
     ///
     /// # Errors
     /// [`TeeError::Evidence`] if the machine makes no evidence within 90 s; [`TeeError::Announcement`] if the
