@@ -15,7 +15,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     .sample("1700000000000000\n")
     .sample(u64::MAX.to_string());
     let storage_key = Decoder::new("network/storage-key-file", |bytes| {
-        std::str::from_utf8(bytes).is_ok_and(|text| super::StorageKey::parse(text).is_some())
+        std::str::from_utf8(bytes).is_ok_and(|text| super::StorageKey::parse(text).is_ok())
     })
     .sample(format!("{0}\r\n{0}\n", "07".repeat(32)));
     vec![key, start, storage_key]

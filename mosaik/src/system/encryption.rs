@@ -3,7 +3,10 @@
 use std::{io, ops::Range, path::Path};
 
 use aead_stream::{NewStream, StreamBE32, StreamPrimitive};
-use chacha20poly1305::{KeyInit, XChaCha20Poly1305};
+use chacha20poly1305::{
+    KeyInit, XChaCha20Poly1305,
+    aead::{self, Buffer},
+};
 
 use super::{random::Random, text};
 use crate::util::{
@@ -53,17 +56,19 @@ impl StorageKey {
     /// # Errors
     /// If the file cannot be read, or has other content.
     pub fn from_file(path: impl AsRef<Path>) -> io::Result<Self> {
-        Self::parse(&text::read_file(&text::path(path.as_ref()))?).ok_or_else(|| {
-            let advice = "expected 64 hexadecimal digits on each line, as `openssl rand -hex 32` prints them";
-            io::Error::new(io::ErrorKind::InvalidData, advice)
+        Self::parse(&text::read_file(&text::path(path.as_ref()))?).map_err(|line| {
+            let advice = "expected 64 hexadecimal digits, as `openssl rand -hex 32` prints them";
+            io::Error::new(io::ErrorKind::InvalidData, format!("line {line}: {advice}"))
         })
     }
 
-    pub(crate) fn parse(content: &str) -> Option<Self> {
-        let lines = content.split(['\n', '\r']).map(text::clean).filter(|line| !line.is_empty());
-        let mut keys = lines.map(|line| array_from_hex(line.as_bytes()));
-        let current = Self::new(keys.next()??);
-        keys.try_fold(current, |key, older| Some(key.with_older(older?)))
+    /// Fails with the number of the first line that should hold a key, and does not.
+    pub(crate) fn parse(content: &str) -> Result<Self, usize> {
+        let lines = content.lines().flat_map(|line| line.split('\r')).map(text::clean);
+        let lines = lines.zip(1_usize..).filter(|(line, _)| !line.is_empty());
+        let mut keys = lines.map(|(line, number)| array_from_hex(line.as_bytes()).ok_or(number));
+        let current = Self::new(keys.next().unwrap_or(Err(1))?);
+        keys.try_fold(current, |key, older| Ok(key.with_older(older?)))
     }
 
     pub(crate) fn cipher(&self) -> &Cipher {
@@ -140,16 +145,37 @@ impl Cipher {
     }
 
     pub(crate) fn encrypt(&self, context: &[u8], plain: &Rope) -> Vec<u8> {
-        self.encrypt_parts(context, plain).reduce(append).unwrap_or_default()
+        let mut parts = self.encrypt_parts(context, plain);
+        let mut bytes = parts.next().unwrap_or_default();
+        parts.for_each(|part| bytes.extend(part));
+        bytes
     }
 
     /// Returns `None` unless the bytes are all that [`Self::encrypt`] has returned.
     pub(crate) fn decrypt(&self, context: &[u8], bytes: &[u8]) -> Option<Vec<u8>> {
+        let mut bytes = bytes.to_vec();
+        let size = self.decrypt_in_place(context, &mut bytes)?.len();
+        bytes.truncate(NONCE_BYTES + size);
+        bytes.drain(..NONCE_BYTES);
+        Some(bytes)
+    }
+
+    /// Like [`Self::decrypt`], without fresh memory, which costs more than the cipher. The plain bytes follow
+    /// the nonce. A failure leaves the bytes partly decrypted.
+    pub(crate) fn decrypt_in_place<'a>(
+        &self,
+        context: &[u8],
+        bytes: &'a mut [u8],
+    ) -> Option<&'a [u8]> {
         let decryption = self.decryption(context, bytes.first_chunk()?, bytes.len())?;
-        (0..decryption.parts).try_fold(Vec::new(), |plain, index| {
-            let part = decryption.decrypt(index, bytes[decryption.range(index)].to_vec())?;
-            Some(append(plain, part))
-        })
+        let mut end = NONCE_BYTES;
+        for index in 0..decryption.parts {
+            let range = decryption.range(index);
+            let size = decryption.decrypt(index, &mut bytes[range.clone()])?.len();
+            bytes.copy_within(range.start..range.start + size, end);
+            end += size;
+        }
+        Some(&bytes[NONCE_BYTES..end])
     }
 
     /// Prepares to decrypt `size` bytes that begin with this nonce. Returns `None` if no encryption has
@@ -171,14 +197,6 @@ impl Cipher {
     }
 }
 
-fn append(mut bytes: Vec<u8>, part: Vec<u8>) -> Vec<u8> {
-    if bytes.is_empty() {
-        return part;
-    }
-    bytes.extend(part);
-    bytes
-}
-
 /// Decrypts the parts of one encryption, in any order. The content counts only if all of them decrypt.
 pub(crate) struct Decryption<'a> {
     stream: StreamBE32<XChaCha20Poly1305>,
@@ -198,11 +216,38 @@ impl Decryption<'_> {
         start..self.size.min(start + PART_BYTES + TAG_BYTES)
     }
 
-    pub(crate) fn decrypt(&self, index: usize, mut part: Vec<u8>) -> Option<Vec<u8>> {
+    /// Decrypts a part in place, and returns it without its tag.
+    pub(crate) fn decrypt<'a>(&self, index: usize, part: &'a mut [u8]) -> Option<&'a [u8]> {
         let is_last = index + 1 == self.parts;
         let position = u32::try_from(index).ok()?;
+        let mut part = Shrinking(part);
         self.stream.decrypt_in_place(position, is_last, self.context, &mut part).ok()?;
-        Some(part)
+        Some(part.0)
+    }
+}
+
+/// A slice as the buffer of a decryption, which only cuts off the tag.
+struct Shrinking<'a>(&'a mut [u8]);
+
+impl AsRef<[u8]> for Shrinking<'_> {
+    fn as_ref(&self) -> &[u8] {
+        self.0
+    }
+}
+
+impl AsMut<[u8]> for Shrinking<'_> {
+    fn as_mut(&mut self) -> &mut [u8] {
+        self.0
+    }
+}
+
+impl Buffer for Shrinking<'_> {
+    fn extend_from_slice(&mut self, _: &[u8]) -> aead::Result<()> {
+        Err(aead::Error)
+    }
+
+    fn truncate(&mut self, length: usize) {
+        self.0 = &mut std::mem::take(&mut self.0)[..length];
     }
 }
 
@@ -242,8 +287,8 @@ mod tests {
         let key = StorageKey::parse(&text).unwrap();
         assert!(key.cipher().fingerprint == new && key.find(&old).is_some());
 
-        for wrong in ["", "a password", &format!("{text}02")] {
-            assert!(StorageKey::parse(wrong).is_none(), "{wrong}");
+        for (wrong, line) in [("", 1), ("a password", 1), (&format!("{text}02"), 4)] {
+            assert_eq!(StorageKey::parse(wrong).err(), Some(line), "{wrong}");
         }
     }
 }

@@ -103,7 +103,7 @@ fn decrypt_file(
         let range = decryption.range(index);
         let mut part = vec![0; range.len()];
         disk.open(path)?.read_at(range.start, &mut part)?;
-        Ok(decryption.decrypt(index, part).map(|plain| place.copy_from_slice(&plain)))
+        Ok(decryption.decrypt(index, &mut part).map(|plain| place.copy_from_slice(plain)))
     });
     let whole: io::Result<Option<()>> = parts.into_iter().collect();
     Ok(whole?.map(|()| bytes.into()))

@@ -146,7 +146,7 @@ impl<F: Fn(&str) -> Option<OsString>> Env<F> {
         let name = "MOSAIK_STORAGE_KEY_FILE";
         match flag.map(Path::to_owned).or_else(|| self.path(name)) {
             // The error must not quote it.
-            Some(path) if path.to_str().and_then(StorageKey::parse).is_some() && !path.exists() => {
+            Some(path) if StorageKey::parse(&path.to_string_lossy()).is_ok() && !path.exists() => {
                 let source = std::io::Error::other("a key is given in place of a file's name");
                 Err(SettingsError::ReadSecret { path: "--storage-key-file".into(), source })
             }

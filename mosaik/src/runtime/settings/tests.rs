@@ -220,6 +220,14 @@ fn flag_for_metrics_wins_over_the_environment() {
 }
 
 #[test]
+fn storage_key_in_place_of_its_file_is_refused_and_not_quoted() {
+    let key = "ab".repeat(32);
+    let error = resolve(MosaikFlags::default(), &[("MOSAIK_STORAGE_KEY_FILE", &key)]).unwrap_err();
+    let error = format!("{error:?}");
+    assert!(error.contains("in place of a file") && !error.contains(&key), "{error}");
+}
+
+#[test]
 fn empty_secret_is_refused_unless_another_is_given() {
     for name in ["MOSAIK_NETWORK_SECRET", "MOSAIK_NETWORK_SECRET_FILE"] {
         for value in ["", "\"\"\r"] {

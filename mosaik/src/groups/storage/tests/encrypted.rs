@@ -81,8 +81,8 @@ fn changed_byte_of_a_batch_is_damage_though_its_checksum_is_repaired() {
         panic!("the log has no batch");
     };
 
-    let from = end - 1 - body.len();
-    for at in from..end - 1 {
+    let from = body.start;
+    for at in body {
         let mut changed = whole.clone();
         changed[at] ^= 1;
         let repaired = header(0, 0, &changed[from..end]);

@@ -4,6 +4,8 @@
 //! A batch is written over zeros or at the end of a file, so each sector that a power cut loses reads
 //! as zeros or is missing. The header records how many sectors of the body are zeros anyway.
 
+use std::ops::Range;
+
 use bytes::{Buf, BufMut};
 
 use crate::system::disk::SECTOR;
@@ -63,9 +65,9 @@ fn zero_sectors(offset: usize, body: &[u8]) -> usize {
 
 /// The content of a segment at one offset.
 #[derive(Debug, PartialEq, Eq)]
-pub(in crate::groups::storage) enum BatchRead<'a> {
+pub(in crate::groups::storage) enum BatchRead {
     Whole {
-        body: &'a [u8],
+        body: Range<usize>,
         /// The offset after the batch.
         end: usize,
     },
@@ -83,7 +85,7 @@ pub(in crate::groups::storage) struct SegmentBytes<'a> {
 }
 
 impl<'a> SegmentBytes<'a> {
-    pub(in crate::groups::storage) fn batch(&self, offset: usize) -> BatchRead<'a> {
+    pub(in crate::groups::storage) fn batch(&self, offset: usize) -> BatchRead {
         let Some(header) = self.part(offset, HEADER_BYTES as u64) else {
             return BatchRead::Unwritten;
         };
@@ -98,9 +100,9 @@ impl<'a> SegmentBytes<'a> {
         match self.part(from, length) {
             Some(body) if checksum(self.start + offset as u64, body) == fields => {
                 let end = from + body.len();
-                match body.strip_suffix(&[MARK]) {
-                    Some(body) => BatchRead::Whole { body, end },
-                    None => BatchRead::Damaged,
+                match body.ends_with(&[MARK]) {
+                    true => BatchRead::Whole { body: from..end - 1, end },
+                    false => BatchRead::Damaged,
                 }
             }
             Some(body) if zero_sectors(from, body) <= zeros as usize => BatchRead::Damaged,
@@ -109,12 +111,12 @@ impl<'a> SegmentBytes<'a> {
     }
 
     /// Reads a batch of the formats 1 to 3, in which damage looks like a torn write.
-    pub(super) fn plain_batch(&self, offset: usize) -> BatchRead<'a> {
+    pub(super) fn plain_batch(&self, offset: usize) -> BatchRead {
         let whole = self.part(offset, PLAIN_HEADER_BYTES as u64).and_then(|mut header| {
             let body = self.part(offset + PLAIN_HEADER_BYTES, header.get_u64_le())?;
             let end = offset + PLAIN_HEADER_BYTES + body.len();
             (checksum(self.start + offset as u64, body) == header)
-                .then_some(BatchRead::Whole { body, end })
+                .then_some(BatchRead::Whole { body: end - body.len()..end, end })
         });
         whole.unwrap_or(BatchRead::Unwritten)
     }
@@ -148,7 +150,7 @@ mod tests {
         ([&bytes[..], &[0; SECTOR]].concat(), bytes.len())
     }
 
-    fn read(bytes: &[u8], offset: usize) -> BatchRead<'_> {
+    fn read(bytes: &[u8], offset: usize) -> BatchRead {
         SegmentBytes { start: 70, bytes }.batch(offset)
     }
 

@@ -49,13 +49,15 @@ pub(super) fn encrypt(
     (body, tag)
 }
 
+/// Overwrites the body.
 pub(super) fn decrypt(
     cipher: &Cipher,
     position: u64,
-    body: &[u8],
+    body: &mut [u8],
 ) -> Option<(BatchLink, EpochsByName, Vec<GroupChange>)> {
-    let plain = cipher.decrypt(&context(position), body)?;
-    let ((previous, epochs), changes) = schema::take(&plain).ok()?;
-    let link = BatchLink { position, previous, tag: *body.last_chunk()? };
+    let tag = *body.last_chunk()?;
+    let plain = cipher.decrypt_in_place(&context(position), body)?;
+    let ((previous, epochs), changes) = schema::take(plain).ok()?;
+    let link = BatchLink { position, previous, tag };
     Some((link, epochs, decode_batch(changes)?))
 }

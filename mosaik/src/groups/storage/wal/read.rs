@@ -128,7 +128,7 @@ impl WalContent {
         folder: &StoreFolder,
         head: Option<&WalHead>,
         position: u64,
-        body: &[u8],
+        body: &mut [u8],
     ) -> Option<()> {
         let changes = match folder.encryption.cipher() {
             Some(cipher) => {
@@ -233,13 +233,16 @@ fn read_segment(
     let bytes = folder.disk.open(&path).and_then(|mut file| {
         read_around_bad_sectors(file.size()?, |offset, bytes| file.read_at(offset, bytes))
     });
-    let bytes = bytes.map_err(StorageError::io(&path))?;
-    let segment = SegmentBytes { start, bytes: &bytes };
+    let mut bytes = bytes.map_err(StorageError::io(&path))?;
 
-    let mut content = WalContent::default();
+    // The copy comes first, since batches are decrypted in place.
+    let unsynced = usize::try_from(synced - start).ok().and_then(|from| bytes.get(from..));
+    let unsynced = unsynced.unwrap_or_default().to_vec();
+    let mut content = WalContent { unsynced, ..WalContent::default() };
     let mut offset = 0;
     while offset < segment_bytes(&folder.disk) {
         let position = start + offset as u64;
+        let segment = SegmentBytes { start, bytes: &bytes };
         let read = match plain_end.is_none_or(|end| position < end) {
             true => segment.plain_batch(offset),
             false => segment.batch(offset),
@@ -249,17 +252,17 @@ fn read_segment(
             read => read,
         };
 
-        if let BatchRead::Whole { body, end } = read
-            && content.add_batch(folder, head, position, body).is_some()
+        if let BatchRead::Whole { body, end } = &read
+            && content.add_batch(folder, head, position, &mut bytes[body.clone()]).is_some()
         {
-            offset = end;
+            offset = *end;
             continue;
         }
 
         #[cfg(any(test, feature = "faults"))]
         let read = if is_present(Fault::DropsDamagedBatch) { BatchRead::Unwritten } else { read };
         // A batch is written only once the one before is synced.
-        let next = segment.next_header(offset);
+        let next = SegmentBytes { start, bytes: &bytes }.next_header(offset);
         if read != BatchRead::Unwritten || position < synced || next.is_some() {
             let reason = format!("the data at byte {offset} is cut off or changed");
             content.damage.push((position, StorageError::damaged(&path, reason)));
@@ -269,7 +272,7 @@ fn read_segment(
     }
 
     content.end = start + offset as u64;
-    content.unsynced = bytes[offset - content.end.saturating_sub(synced) as usize..offset].to_vec();
+    content.unsynced.truncate(content.end.saturating_sub(synced) as usize);
     Ok(content)
 }
 
