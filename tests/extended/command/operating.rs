@@ -149,7 +149,7 @@ async fn all_groups_of_a_node_are_saved_and_restored_under_a_new_key() {
     let mut backup = old("backup ../notes -");
     let status = backup.stdout(File::create(&piped).unwrap()).stderr(Stdio::null()).status();
     assert!(within(secs(90), "the backup", status).await.unwrap().success());
-    let mut restore = new("restore command.till - --key-file new");
+    let mut restore = new("restore command.till --key-file new -");
     fails(restore.stdin(File::open(&piped).unwrap()), "does not fit this state machine").await;
 
     let restored = as_json(&mut new("restore --node ada saved --key-file new")).await;

@@ -1,8 +1,12 @@
 //! The command line.
 
-use std::{path::PathBuf, time::Duration};
+use std::{borrow::Cow, path::PathBuf, time::Duration};
 
-use mosaik::{groups::ParseOffsetError, inspect::CursorChange, private::command::span};
+use mosaik::{
+    groups::ParseOffsetError,
+    inspect::CursorChange,
+    private::command::{span, text},
+};
 
 use crate::{
     files,
@@ -134,7 +138,6 @@ pub enum Subcommand {
         key: Option<String>,
     },
     /// Save the state of a group, or of all groups of a node
-    #[command(allow_missing_positional = true)]
     Backup {
         #[command(flatten)]
         args: BackupArgs,
@@ -146,7 +149,6 @@ pub enum Subcommand {
         is_final: bool,
     },
     /// Give backups to new groups, which have had no command yet
-    #[command(allow_missing_positional = true)]
     Restore(BackupArgs),
     /// Remove a node from all its groups; asks first
     Remove {
@@ -317,19 +319,31 @@ pub struct GroupArgs {
     pub keys: KeyArgs,
 }
 
+// The second value is the optional one: with `allow_missing_positional`, no flag could stand between the two.
 #[derive(Debug, clap::Args)]
 pub struct BackupArgs {
-    /// The group or collection: its name, or the first digits of its id
+    /// The group or collection: its name, or the first digits of its id. For all groups of --node, a directory
+    #[arg(value_name = "GROUP|DIR")]
+    first: PathBuf,
+    /// The group's file, or - for standard output or input
     #[arg(required_unless_present = "node")]
-    pub group: Option<String>,
-    /// The file, or - for standard output or input; without a group, a directory
-    #[arg(value_parser = files::path())]
-    pub path: PathBuf,
+    file: Option<PathBuf>,
     /// Use this member; without a group, for all its groups
     #[arg(long, value_name = "PEER")]
     pub node: Option<String>,
     #[command(flatten)]
     pub keys: KeyArgs,
+}
+
+impl BackupArgs {
+    pub fn group(&self) -> Option<Cow<'_, str>> {
+        self.file.as_ref().map(|_| self.first.to_string_lossy())
+    }
+
+    /// Returns the group's file; without a group, the directory.
+    pub fn path(&self) -> PathBuf {
+        text::path(self.file.as_ref().unwrap_or(&self.first))
+    }
 }
 
 #[derive(Debug, clap::Args)]

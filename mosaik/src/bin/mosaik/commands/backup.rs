@@ -53,27 +53,30 @@ pub async fn backup(
     let run = BackupRun::start(observer, args, out).await?;
     let consistency = if is_local { Consistency::Weak } else { Consistency::Strong };
 
-    if let Some(group) = &args.group {
+    if let Some(group) = &args.group() {
         let group = run.keys.select(&run.overview, group)?;
-        confirm_replacing([&args.path], out).await?;
+        confirm_replacing([&args.path()], out).await?;
         if is_final {
-            run.confirm_freeze(&[(group, args.path.clone())]).await?;
+            run.confirm_freeze(&[(group, args.path())]).await?;
             run.freeze(group).await?;
         }
-        let saved = run.save(group, &args.path, consistency).await?;
-        if !is_standard(&args.path) {
+        let saved = run.save(group, &args.path(), consistency).await?;
+        if !is_standard(&args.path()) {
             out.either(&saved, || Ok(()))?;
         }
         return Ok(());
     }
 
-    ensure!(!is_standard(&args.path), "the groups of a node need a directory, not standard output");
+    ensure!(
+        !is_standard(&args.path()),
+        "the groups of a node need a directory, not standard output"
+    );
     let groups = run.groups_of_node()?.into_iter();
     let mut files: Vec<_> =
-        groups.map(|group| (group, args.path.join(file_name(&name(group), &group.id)))).collect();
+        groups.map(|group| (group, args.path().join(file_name(&name(group), &group.id)))).collect();
     confirm_replacing(files.iter().map(|(_, path)| path), out).await?;
-    fs::create_dir_all(&args.path)
-        .with_context(|| format!("cannot create {}", args.path.display()))?;
+    fs::create_dir_all(args.path())
+        .with_context(|| format!("cannot create {}", args.path().display()))?;
 
     let mut outcomes = Vec::new();
     if is_final {
@@ -98,7 +101,7 @@ pub async fn restore(observer: &Observer, args: &BackupArgs, out: &Output) -> an
 
     // The members have often just started.
     let deadline = Instant::now() + observer.wait;
-    let is_online = |run: &BackupRun<'_>| match &args.group {
+    let is_online = |run: &BackupRun<'_>| match &args.group() {
         Some(group) => run.keys.select(&run.overview, group).is_ok_and(|group| group.is_online),
         None => {
             let groups = &run.overview.groups;
@@ -111,14 +114,15 @@ pub async fn restore(observer: &Observer, args: &BackupArgs, out: &Output) -> an
         run.overview = observer.overview(&run.survey);
     }
 
-    if let Some(group) = &args.group {
-        let restored = run.load(run.keys.select(&run.overview, group)?, &args.path).await?;
+    if let Some(group) = &args.group() {
+        let restored = run.load(run.keys.select(&run.overview, group)?, &args.path()).await?;
         return Ok(out.either(&restored, || Ok(()))?);
     }
 
     let groups = run.groups_of_node()?;
-    let directory = args.path.display();
-    let files = backups_in(&args.path).with_context(|| format!("cannot list {directory}"))?;
+    let path = args.path();
+    let directory = path.display();
+    let files = backups_in(&path).with_context(|| format!("cannot list {directory}"))?;
     ensure!(!files.is_empty(), "{directory} has no file that ends in {EXTENSION}");
 
     let mut outcomes = Vec::new();
@@ -134,7 +138,7 @@ pub async fn restore(observer: &Observer, args: &BackupArgs, out: &Output) -> an
             continue;
         };
         unused.retain(|other| other != file);
-        outcomes.push(run.load(group, &args.path.join(file)).await);
+        outcomes.push(run.load(group, &path.join(file)).await);
     }
 
     outcomes.extend(unused.iter().map(|file| {
