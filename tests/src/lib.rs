@@ -5,6 +5,7 @@ use std::{
     future::Future,
     io,
     panic::Location,
+    path::{Path, PathBuf},
     sync::{
         Once,
         atomic::{AtomicU64, Ordering},
@@ -140,6 +141,16 @@ pub fn private_dir() -> io::Result<TempDir> {
         unix::set_mode(dir.path(), 0o700)?;
     }
     Ok(dir)
+}
+
+/// Returns the files in a folder, and in the folders below it.
+///
+/// # Panics
+/// If one cannot be listed.
+#[must_use]
+pub fn files_in(folder: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(folder).expect("a folder").map(|it| it.expect("an entry").path());
+    entries.flat_map(|path| if path.is_dir() { files_in(&path) } else { vec![path] }).collect()
 }
 
 /// A builder for a node on loopback that finds no other by itself.

@@ -147,15 +147,30 @@ pub(crate) fn read_key_file(path: &Path) -> Result<SecretKey, Error> {
 /// because service managers pass secrets that way, and Kubernetes adds it to a volume's files.
 fn read_key(path: &Path, encryption: &Encryption) -> Result<SecretKey, Error> {
     let failed = |reason| Error::DataDir { path: path.to_owned(), reason };
-    let wrong = |reason| Error::Key { path: path.to_owned(), reason };
     let file = File::open(path).map_err(failed)?;
     if !files::is_without(&file, 0o007).map_err(failed)? {
-        return Err(wrong("others can read it: chmod 600 it, and make a new key if they have"));
+        let reason = "others can read it: chmod 600 it, and make a new key if they have";
+        return Err(Error::Key { path: path.to_owned(), reason });
     }
-    let text = text::read(file, text::KEY_FILE_MIB).map_err(failed)?;
+    decode_key(path, &text::read(file, text::KEY_FILE_MIB).map_err(failed)?, encryption)
+}
 
-    let Some(digits) = text::clean(&text).strip_prefix(ENCRYPTED) else {
-        let key = parse_key(&text).ok_or_else(|| wrong("it does not hold 64 hex digits"))?;
+/// Returns the defect of a stopped node's key, if its directory has one that can be checked.
+#[cfg(feature = "cli")]
+pub(crate) fn defect_of_key(data_dir: &Path, encryption: &Encryption) -> Option<Error> {
+    let path = data_dir.join(KEY_FILE);
+    match text::read_file(&path) {
+        Ok(text) if encryption.key.is_none() && text::clean(&text).starts_with(ENCRYPTED) => None,
+        Ok(text) => decode_key(&path, &text, encryption).err(),
+        Err(reason) if reason.kind() == io::ErrorKind::NotFound => None,
+        Err(reason) => Some(Error::DataDir { path, reason }),
+    }
+}
+
+fn decode_key(path: &Path, text: &str, encryption: &Encryption) -> Result<SecretKey, Error> {
+    let wrong = |reason| Error::Key { path: path.to_owned(), reason };
+    let Some(digits) = text::clean(text).strip_prefix(ENCRYPTED) else {
+        let key = parse_key(text).ok_or_else(|| wrong("it does not hold 64 hex digits"))?;
         encryption.check_key(path, None)?;
         return Ok(key);
     };

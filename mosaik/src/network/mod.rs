@@ -32,6 +32,8 @@ use tokio_util::sync::DropGuard;
 
 #[doc(hidden)]
 pub use self::error::NetworkError;
+#[cfg(feature = "cli")]
+pub(crate) use self::identity::defect_of_key;
 pub(crate) use self::simulated::SimulatedNode;
 pub use self::{
     builder::NetworkBuilder,

@@ -9,6 +9,7 @@ use std::{
     path::Path,
 };
 
+use anyhow::anyhow;
 use clap::Command;
 use iroh::SecretKey;
 
@@ -30,6 +31,7 @@ use crate::{
     Network,
     console::{Console, ConsoleError},
     discovery,
+    groups::{Encryption, StorageError},
     network::{self, NetworkBuilder, NetworkError, Roles},
 };
 
@@ -180,6 +182,33 @@ impl NodeSettings {
 /// If the file holds no key, or others can read it.
 pub fn read_key_file(path: &Path) -> Result<SecretKey, NetworkError> {
     network::read_key_file(path)
+}
+
+/// Verifies all files of a data directory, or of a folder with a log. It blocks.
+///
+/// # Errors
+/// If it cannot be read, or the key is not its own.
+pub fn check_storage(
+    directory: &Path,
+    key: Option<network::StorageKey>,
+) -> anyhow::Result<StorageCheck> {
+    let encryption = Encryption { key, ..Encryption::default() };
+    let name = directory.display();
+    let mut check =
+        StorageCheck::run(directory, encryption.clone()).map_err(|error| match error {
+            StorageError::OtherKey { .. } => {
+                anyhow!("{name} is encrypted with another key than the first in --storage-key-file")
+            }
+            StorageError::NotEncrypted { .. } => {
+                anyhow!(
+                    "{name} is not encrypted; give no --storage-key-file or MOSAIK_STORAGE_KEY_FILE"
+                )
+            }
+            error => error.into(),
+        })?;
+
+    check.defects.extend(network::defect_of_key(directory, &encryption).map(|it| it.to_string()));
+    Ok(check)
 }
 
 /// Waits for Ctrl-C or SIGTERM; for ever if signals cannot be received.

@@ -6,7 +6,9 @@ use mosaik::{
     GroupKey, Network,
     groups::{Group, Quorum, Storage},
 };
-use mosaik_tests::{Counter, eventually, execute_with_retry, lone, private_dir, secs, unique_name};
+use mosaik_tests::{
+    Counter, eventually, execute_with_retry, files_in, lone, private_dir, secs, unique_name,
+};
 
 use super::{as_json, assert_has, fails, mosaik, outcome, succeeds};
 
@@ -82,4 +84,47 @@ async fn check_lists_groups_finds_damage_and_saves_what_is_left() {
     let (code, output, _) = outcome(check(&aside).arg("--backup").arg(&rest)).await;
     assert_has(&output, &["damaged: ", "0000000000000000.log: the data at byte"]);
     assert_eq!((code, restored_total(&rest).await), (1, 25));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn check_finds_damage_in_each_small_file_and_names_a_wrong_key() {
+    for key in [None, Some(1)] {
+        let root = private_dir().unwrap();
+        let (data, key_file) = (root.path().join("data"), root.path().join("key"));
+        let check = |key: Option<u8>| {
+            let mut command = mosaik("storage check");
+            if let Some(key) = key {
+                fs::write(&key_file, format!("{key:02x}").repeat(32)).unwrap();
+                command.arg("--storage-key-file").arg(&key_file);
+            }
+            command.arg(&data);
+            command
+        };
+
+        let mut builder = lone(&unique_name()).data_dir(&data).with_storage(Storage::Disk);
+        if let Some(key) = key {
+            builder = builder.with_storage_key([key; 32]);
+        }
+        let node = builder.build().await.unwrap();
+        let map = mosaik::collections::Map::<u8, u8>::new(&node, "check");
+        map.when().online().await;
+        map.insert(1, 1).await.unwrap();
+        node.shutdown().await;
+
+        assert_has(&succeeds(&mut check(None)).await, &["no damage"]);
+        let advice = if key.is_some() { "than the first in" } else { "give no --storage-key-file" };
+        fails(&mut check(Some(2)), advice).await;
+
+        for ending in ["node.key", ".format", ".types"] {
+            let mut files = files_in(&data).into_iter();
+            let file = files.find(|file| file.to_string_lossy().ends_with(ending)).expect(ending);
+            let whole = fs::read(&file).unwrap();
+            fs::write(&file, &whole[..whole.len() - 3]).unwrap();
+
+            let (code, output, _) = outcome(&mut check(key)).await;
+            assert!(code == 1 && output.contains(ending), "{ending}: {output}");
+            fs::write(&file, whole).unwrap();
+        }
+        assert_has(&succeeds(&mut check(key)).await, &["no damage"]);
+    }
 }

@@ -10,7 +10,7 @@ use anyhow::{Context, bail, ensure};
 use mosaik::{
     network::StorageKey,
     primitives::ShortFmtExt,
-    private::command::{StorageCheck, StoredGroup},
+    private::command::{StorageCheck, StoredGroup, check_storage},
 };
 use tokio::io::AsyncWriteExt;
 
@@ -47,7 +47,7 @@ pub async fn run(
     fs::read_dir(&directory).with_context(|| format!("cannot read {name}"))?;
     let _lock = lock(&directory)?;
 
-    let check = StorageCheck::run(&directory, key)?;
+    let check = check_storage(&directory, key)?;
     ensure!(
         check.format.is_some() || !check.defects.is_empty() || !check.set_aside.is_empty(),
         "{name} holds no groups; name the directory that a node with disk storage gets as --data-dir"

@@ -19,7 +19,7 @@ use crate::{
     schema,
 };
 
-const FORMAT: &str = "format";
+pub(super) const FORMAT: &str = "format";
 
 #[derive(Default, Serialize, Deserialize)]
 struct FormatFile {

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{groups::types::error::storage::StorageError, id::GroupId};
 
-const OUTDATED: &str = "outdated";
+pub(super) const OUTDATED: &str = "outdated";
 
 impl DiskStore {
     pub(crate) fn missed_rotation_file(&self, group: &GroupId) -> PathBuf {

@@ -9,14 +9,19 @@ use super::{
     change::{GroupChange, StoredMembers},
     damage::{self, DAMAGED},
     folder::{StoreFolder, number_of},
-    names,
+    formats::FORMAT,
+    membership::MEMBERSHIP,
+    missed_rotation::OUTDATED,
+    names::{self, StoredTypes, TYPES},
     refusal::REFUSED,
     reserve::reserve_of,
+    results::PROVENANCE,
     wal::WalContent,
 };
 use crate::{
     groups::{replica::format::description::MachineFormat, types::error::storage::StorageError},
     id::{GroupId, PeerId},
+    schema,
 };
 
 /// The content of a store.
@@ -26,7 +31,7 @@ pub(crate) struct SalvagedStore {
     pub(crate) head: Option<(u32, PeerId)>,
     /// True if the log is encrypted, and was read without its key.
     pub(crate) lacks_key: bool,
-    /// The defects of the head and the log.
+    /// The defects of all files but the snapshots.
     pub(crate) defects: Vec<StorageError>,
     pub(crate) members: Vec<SalvagedMember>,
     /// The number of groups that have not rejoined since their logs were set aside.
@@ -81,16 +86,43 @@ impl SalvagedStore {
             }
         });
 
+        let is_encrypted = log.head.map(|head| head.fingerprint().is_some());
+        let has_key = folder.encryption.key.is_some();
+        let of_small_files = check_small_files(folder, is_encrypted == Some(has_key))?;
+
         Ok(Self {
             head: log.head.map(|head| (head.version, head.owner)),
-            lacks_key: folder.encryption.key.is_none()
-                && log.head.is_some_and(|head| head.fingerprint().is_some()),
-            defects: log.head_defect.into_iter().chain(damage).collect(),
+            lacks_key: is_encrypted == Some(true) && !has_key,
+            defects: log.head_defect.into_iter().chain(damage).chain(of_small_files).collect(),
             members: members.collect(),
             lost_groups: damage::read_losses(folder)?.len(),
             set_aside: folder.unused(DAMAGED, &|_| false)?,
         })
     }
+}
+
+/// Returns the defects of the files beside the log and the snapshots. Those that a key encrypts are read only
+/// if the head shows that the folder has the right key, or needs none.
+fn check_small_files(
+    folder: &StoreFolder,
+    is_key_right: bool,
+) -> Result<Vec<StorageError>, StorageError> {
+    let all = |extension| folder.unused(extension, &|_| false);
+    let mut defects = Vec::new();
+    if is_key_right {
+        let paths = [all(FORMAT)?, all(MEMBERSHIP)?, all(OUTDATED)?, all(PROVENANCE)?].concat();
+        defects.extend(paths.iter().filter_map(|path| folder.read_hashed(path).err()));
+    }
+
+    // These have no checksum.
+    for path in all(TYPES)? {
+        if !folder.disk.read(&path).is_ok_and(|bytes| schema::decode::<StoredTypes>(&bytes).is_ok())
+        {
+            defects
+                .push(StorageError::damaged(&path, "it cannot be read; the node writes it again"));
+        }
+    }
+    Ok(defects)
 }
 
 /// Applies batches, of which some are lost at the positions `holes`. Also returns for each group the

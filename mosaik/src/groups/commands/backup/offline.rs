@@ -17,7 +17,7 @@ use crate::{
         types::error::backup::BackupError,
     },
     id::{GroupId, PeerId, UniqueId},
-    system::{disk::Disk, encryption::StorageKey},
+    system::disk::Disk,
 };
 
 /// The content and the defects of a data directory.
@@ -67,12 +67,11 @@ pub struct StoredGroup {
 }
 
 impl StorageCheck {
-    /// Reads and verifies all files of a data directory, or of a folder with a log. It blocks.
-    pub fn run(directory: &Path, key: Option<StorageKey>) -> Result<Self, StorageError> {
+    /// Reads and verifies the groups' files in a data directory, or in a folder with a log. It blocks.
+    pub(crate) fn run(directory: &Path, encryption: Encryption) -> Result<Self, StorageError> {
         let nested = directory.join(FOLDER);
         let path = if nested.is_dir() { nested } else { directory.to_owned() };
-        let folder =
-            StoreFolder::new(Disk::Real, &path, Encryption { key, ..Encryption::default() });
+        let folder = StoreFolder::new(Disk::Real, &path, encryption);
         let SalvagedStore { head, lacks_key, mut defects, members, lost_groups, set_aside } =
             SalvagedStore::read(&folder)?;
 
