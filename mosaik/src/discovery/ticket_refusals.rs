@@ -20,6 +20,9 @@ pub(crate) struct TicketRefusals {
     pub(crate) dry_runs: AccessLog,
     /// The peers that attestation refuses.
     pub(crate) attestations: AccessLog,
+    /// The stores of endorsements by which validators have checked a peer. Only the tickets know their type.
+    #[cfg(feature = "tee")]
+    pub(crate) endorsements: Mutex<Vec<std::sync::Weak<dyn std::any::Any + Send + Sync>>>,
 }
 
 impl TicketRefusals {

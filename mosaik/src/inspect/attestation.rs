@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use chrono::{DateTime, TimeDelta, Utc};
 use serde::{Deserialize, Serialize};
 
-use crate::{id::UniqueId, transport::AccessRecord};
+use crate::{id::UniqueId, schema, transport::AccessRecord};
 
 /// The time before the expiry of collateral from which the log and `status` warn of it.
 const EXPIRY_WARNING: TimeDelta = TimeDelta::days(7);
@@ -20,10 +20,14 @@ pub struct AttestationReport {
     pub measurements: BTreeMap<String, String>,
     /// Its governed policies, by their names.
     pub policies: BTreeMap<String, PolicyReport>,
-    /// The date at which the first collateral or revocation list in its endorsements expires.
+    /// The date at which the first collateral or revocation list expires, in its own endorsements or in those
+    /// of its validators.
     pub collateral_expires: Option<DateTime<Utc>>,
     /// The nodes that have failed their last check by attestation, at most 256. It may be one of them itself.
     pub refusals: Vec<AccessRecord>,
+    /// The fingerprint of its storage key, if it is confidential and has one.
+    #[serde(default, deserialize_with = "schema::or_default")]
+    pub storage_key: Option<[u8; 12]>,
 }
 
 /// A node's state of a governed policy.
@@ -40,6 +44,11 @@ impl AttestationReport {
     /// Returns the expiry of the collateral, if less than a week is left at this date.
     #[must_use]
     pub fn expiring_collateral(&self, now: DateTime<Utc>) -> Option<DateTime<Utc>> {
-        self.collateral_expires.filter(|date| date.signed_duration_since(now) < EXPIRY_WARNING)
+        self.collateral_expires.filter(|date| is_soon(*date, now))
     }
+}
+
+/// Returns true if it is time to warn of an expiry.
+pub(crate) fn is_soon(expiry: DateTime<Utc>, now: DateTime<Utc>) -> bool {
+    expiry.signed_duration_since(now) < EXPIRY_WARNING
 }

@@ -31,6 +31,8 @@ mod types;
 
 use std::sync::Arc;
 
+#[cfg(feature = "tee")]
+pub(crate) use self::attestation::is_soon;
 pub(crate) use self::server::InspectParts;
 use self::server::InspectServer;
 pub use self::{

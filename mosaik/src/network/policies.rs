@@ -67,8 +67,12 @@ impl Tee {
         }
         let given = given.iter().filter(|document| document.policy() == name);
         let given = given.map(|document| ("given", document.ticket().data.to_vec()));
-        let stored =
-            store.iter().filter_map(|store| Some(("stored", store.policy_of(&policy.class)?)));
+        let stored = store.iter().filter_map(|store| {
+            let token = store.policy_of(&policy.class).inspect_err(|error| {
+                tracing::warn!("the stored document of the policy {name} is ignored: {error}");
+            });
+            Some(("stored", token.ok()??))
+        });
         let valid = given.chain(stored).filter_map(|(source, token)| {
             let warn = |error: &PolicyError| {
                 tracing::warn!("the {source} document of the policy {name} is ignored: {error}");

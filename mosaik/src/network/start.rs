@@ -284,7 +284,9 @@ impl NodeContext {
         let shutdown = Shutdown::new(config.shutdown_timeout, config.shutdown_delay, &readiness);
 
         let is_confidential = encryption.is_confidential;
-        let attestation = AttestationReport { is_confidential, ..AttestationReport::default() };
+        let cipher = encryption.cipher().filter(|_| is_confidential);
+        let storage_key = cipher.map(|cipher| cipher.fingerprint);
+        let attestation = AttestationReport { is_confidential, storage_key, ..Default::default() };
 
         Ok(Self {
             config,

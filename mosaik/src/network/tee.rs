@@ -11,7 +11,7 @@ use crate::{
         self, Discovery,
         credential::{Expiration, Ticket},
     },
-    inspect::AttestationReport,
+    inspect::{AttestationReport, is_soon},
     system::{clock::to_delta, tasks::Tasks},
     tickets::tee::{
         self, Endorsements, EvidenceError, EvidenceSource, MeasurementListing, NodeEndorsements,
@@ -246,12 +246,11 @@ impl Tee {
     /// Reports a new ticket, and warns if the collateral is about to expire.
     fn update_report(&self, own: &OwnTicket) {
         let listing = MeasurementListing::of_ticket(&own.ticket.data);
-        let expires = self.endorsements.get().1.first_expiry();
+        self.report.lock().measurements =
+            listing.map(|listing| listing.digits()).unwrap_or_default();
 
-        let mut report = self.report.lock();
-        report.measurements = listing.map(|listing| listing.digits()).unwrap_or_default();
-        report.collateral_expires = expires;
-        if let Some(date) = report.expiring_collateral(self.discovery.date()) {
+        let expires = self.endorsements.first_expiry(self.discovery.ticket_refusals());
+        if let Some(date) = expires.filter(|date| is_soon(*date, self.discovery.date())) {
             tracing::warn!(
                 "this node's collateral expires at {date}, and attestation fails from then on; add newer \
                  endorsements, or check why `refresh` fails"

@@ -30,6 +30,8 @@ pub(crate) fn check_peer(
             return refusals.on_dry_run(peer.id(), &validator.name(), failure);
         }
 
+        #[cfg(feature = "tee")]
+        note_endorsements(validator, refusals);
         if let Some(reason) = failure {
             refusals.add(peer.id(), &validator.name(), reason);
         }
@@ -38,6 +40,16 @@ pub(crate) fn check_peer(
             refusals.attestations.record(*peer.id(), &validator.name(), failure);
         }
     })
+}
+
+#[cfg(feature = "tee")]
+fn note_endorsements(validator: &dyn TicketValidator, refusals: &TicketRefusals) {
+    if let Some(endorsements) = validator.__endorsements() {
+        endorsements.note_use(refusals);
+    }
+    for alternative in validator.alternatives().into_iter().flatten() {
+        note_endorsements(&**alternative, refusals);
+    }
 }
 
 /// Like [`check_peer`], and records nothing. At another date than the present, a reason would mislead.

@@ -99,6 +99,13 @@ pub trait TicketValidator: Send + Sync + 'static {
         None
     }
 
+    /// The store of endorsements by which it verifies evidence.
+    #[cfg(feature = "tee")]
+    #[doc(hidden)]
+    fn __endorsements(&self) -> Option<&super::tee::Endorsements> {
+        None
+    }
+
     /// Returns true within a `DryRun`.
     #[doc(hidden)]
     fn __is_dry_run(&self) -> bool {
@@ -161,6 +168,11 @@ impl<V: TicketValidator> TicketValidator for Named<V> {
         self.validator.alternatives()
     }
 
+    #[cfg(feature = "tee")]
+    fn __endorsements(&self) -> Option<&super::tee::Endorsements> {
+        self.validator.__endorsements()
+    }
+
     fn __is_dry_run(&self) -> bool {
         self.validator.__is_dry_run()
     }
@@ -195,6 +207,11 @@ impl<V: TicketValidator + ?Sized> TicketValidator for Box<V> {
         (**self).alternatives()
     }
 
+    #[cfg(feature = "tee")]
+    fn __endorsements(&self) -> Option<&super::tee::Endorsements> {
+        (**self).__endorsements()
+    }
+
     fn __is_dry_run(&self) -> bool {
         (**self).__is_dry_run()
     }
@@ -227,6 +244,11 @@ impl<V: TicketValidator + ?Sized> TicketValidator for Arc<V> {
 
     fn alternatives(&self) -> Option<&[Arc<dyn TicketValidator>]> {
         (**self).alternatives()
+    }
+
+    #[cfg(feature = "tee")]
+    fn __endorsements(&self) -> Option<&super::tee::Endorsements> {
+        (**self).__endorsements()
     }
 
     fn __is_dry_run(&self) -> bool {

@@ -13,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mosaik_tests::{Process, example, private_dir, scaled, secs, unique_name};
+use mosaik_tests::{Process, example, files_in, private_dir, scaled, secs, unique_name};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -172,11 +172,6 @@ fn running<'a>(status: &'a Value, name: &str) -> Option<&'a Value> {
     peers.find(|peer| peer["labels"]["name"] == name && peer["has_reported"] == true)
 }
 
-fn files_in(folder: &Path) -> Vec<PathBuf> {
-    let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
-    entries.flat_map(|path| if path.is_dir() { files_in(&path) } else { vec![path] }).collect()
-}
-
 /// The machines, and the release with which they start.
 struct Machines<'a> {
     operator: &'a Operator,
@@ -309,6 +304,9 @@ fn no_bid_is_lost_or_shown_in_reboots_a_new_image_a_recovery_a_new_key_and_a_res
             fs::rename(operator.path(name), operator.path(&unique_name())).unwrap();
             machines.start(name, "--join-only");
             machines.until_ready();
+
+            let (Ok(status) | Err(status)) = operator.run("status");
+            assert_eq!(status.contains("has several storage keys"), name != BOOKS[2], "{status}");
         }
         assert_none_is_lost("a new storage key");
 
@@ -348,11 +346,14 @@ fn mistakes_with_documents_are_named() {
     };
     until_printed("policy", "(simulator-1)");
 
-    operator.sign(2, &[9]);
-    let mut command = operator.command(env!("CARGO_BIN_EXE_mosaik-command"));
-    let output = command.args(["policy", "publish", "policy.jwt"]).stdin(Stdio::null()).output();
-    let refusal = String::from_utf8(output.unwrap().stderr).unwrap();
-    assert!(refusal.contains("this shuts out the image of"), "{refusal}");
+    for (epoch, image, risk) in [(2, 9, "shuts out the image of"), (22, 1, "from epoch 1 to 22")] {
+        operator.sign(epoch, &[image]);
+        let mut command = operator.command(env!("CARGO_BIN_EXE_mosaik-command"));
+        let output =
+            command.args(["policy", "publish", "policy.jwt"]).stdin(Stdio::null()).output();
+        let refusal = String::from_utf8(output.unwrap().stderr).unwrap();
+        assert!(refusal.contains(risk), "{refusal}");
+    }
 
     operator.publish(2, &[1]);
     operator.sign(2, &[1, 2]);

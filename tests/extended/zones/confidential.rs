@@ -1,6 +1,6 @@
 //! A zone's group on the disks of confidential nodes, and its operators.
 
-use std::{fs, io, path::Path};
+use std::{fs, io};
 
 use mosaik::{
     collections::{CollectionConfig, Map},
@@ -10,7 +10,7 @@ use mosaik::{
     testing::{DiskFaults, Faults, Simulation, simulate},
     tickets::Expiration,
 };
-use mosaik_tests::{discover_all, node_log::NodeLog, private_dir, within};
+use mosaik_tests::{discover_all, files_in, node_log::NodeLog, private_dir, within};
 
 use super::{
     governed::{boot, document, operators},
@@ -238,11 +238,6 @@ fn backup_of_a_zone_restores_nowhere_else_and_the_zone_restores_nothing_else() {
     });
 }
 
-pub(super) fn files_in(folder: &Path) -> Vec<std::path::PathBuf> {
-    let entries = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
-    entries.flat_map(|path| if path.is_dir() { files_in(&path) } else { vec![path] }).collect()
-}
-
 #[test]
 fn data_of_a_later_epoch_is_not_served_or_restored_under_an_older_document() {
     simulate(1, async |simulation| {
@@ -267,8 +262,9 @@ fn data_of_a_later_epoch_is_not_served_or_restored_under_an_older_document() {
         assert!(policy.document().is_none() && policy.adopt(&document(1, &[1])).is_err());
         assert!(nodes[0].discovery().me().validate_ticket(&policy).is_err());
 
-        let book = join(&nodes[0], 1);
+        let (log, book) = (NodeLog::listen(), join(&nodes[0], 1));
         sleep(secs(30)).await;
+        assert_eq!(log.count("waits for a document of the policy"), 1);
         assert_eq!(book.read(|book| book.0.len()), 0);
         let reasons = nodes[0].readiness().reasons().concat();
         assert!(reasons.contains("waits for a document of the policy"), "{reasons}");
@@ -290,7 +286,7 @@ fn data_of_a_later_epoch_is_not_served_or_restored_under_an_older_document() {
 #[test]
 fn node_stops_if_its_key_is_not_fetched_or_its_directory_has_a_link() {
     simulate(1, async |simulation| {
-        let directory = private_dir().unwrap();
+        let (log, directory) = (NodeLog::listen(), private_dir().unwrap());
         let builder = simulation.builder().data_dir(directory.path());
 
         let fails =
@@ -300,6 +296,7 @@ fn node_stops_if_its_key_is_not_fetched_or_its_directory_has_a_link() {
             assert!(matches!(builder.build().await, Err(NetworkError::StorageKey(_))));
         }
         assert!(files_in(directory.path()).is_empty());
+        assert_eq!(log.count("waits for its storage key"), 1);
 
         #[cfg(unix)]
         {

@@ -1,11 +1,14 @@
 //! Policies that change while the nodes run.
 
+use std::{fs, path::PathBuf};
+
 use mosaik::{
+    groups::Storage,
     tee::Governed,
     testing::{Faults, simulate},
-    tickets::{EdDsaSigningKey, Hs256, PolicyDocument, PolicyError, TicketValidator},
+    tickets::{EdDsaSigningKey, Hs256, PolicyDocument, PolicyError, Ticket, TicketValidator},
 };
-use mosaik_tests::{node_log::NodeLog, within};
+use mosaik_tests::{files_in, node_log::NodeLog, private_dir, within};
 use serde_json::json;
 use simulated_tee::snp::Guest;
 
@@ -205,6 +208,44 @@ fn restart_with_an_older_flag_keeps_the_stored_document() {
         nodes.restart(0).await;
         assert_eq!(epoch(&boot(&nodes[0], 1).await), Some(2));
     });
+}
+
+#[test]
+fn stored_document_that_cannot_be_read_and_given_one_of_another_policy_are_warned_of() {
+    simulate(1, async |simulation| {
+        let (log, directory) = (NodeLog::listen(), private_dir().unwrap());
+        let builder = simulation.builder().data_dir(directory.path()).with_storage(Storage::Disk);
+        let node = builder.clone().with_policy(document(1, &[1])).build().await.unwrap();
+        let _ = policy(&node);
+        let _ = node.tee().governed("staging", [release_key().verifying_key()]);
+        assert_eq!(log.count("no given document of the policy \"staging\""), 1);
+
+        let is_policy = |file: &PathBuf| file.extension().is_some_and(|it| it == "policy");
+        let stored = || files_in(directory.path()).into_iter().find(is_policy);
+        eventually(secs(10), "the stored document", || stored().is_some()).await;
+        node.shutdown().await;
+
+        let file = stored().unwrap();
+        fs::remove_file(&file).and_then(|()| fs::create_dir(&file)).unwrap();
+        assert_eq!(epoch(&policy(&builder.build().await.unwrap())), None);
+        assert_eq!(log.count("the stored document of the policy images is ignored"), 1);
+    });
+}
+
+#[mosaik::network_test(sim)]
+async fn document_that_does_not_fit_is_shown_once_there_is_room(node: Network) {
+    let policy = policy(&node);
+    let filler = |at: u32| Ticket::new("filler".into(), at.to_le_bytes().to_vec().into());
+    assert!((0..1000).any(|at| node.discovery().add_ticket(filler(at)).is_err()));
+
+    let document = document(1, &[1]);
+    let is_shown = || node.discovery().me().tickets().contains_key(&document.ticket().id());
+    policy.adopt(&document).unwrap();
+    sleep(secs(1)).await;
+    assert!(!is_shown());
+
+    (0..1000).for_each(|at| node.discovery().remove_ticket(filler(at).id()));
+    eventually(secs(15), "the document", is_shown).await;
 }
 
 #[mosaik::network_test(sim)]

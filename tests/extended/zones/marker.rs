@@ -16,7 +16,7 @@ use mosaik::{
     groups::{Configure, GroupKey, Storage},
     trace::TraceContext,
 };
-use mosaik_tests::{lone, private_dir, unique_name, within};
+use mosaik_tests::{files_in, lone, private_dir, unique_name, within};
 use serde::{Deserialize, Serialize};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -24,11 +24,7 @@ use tokio::{
 };
 use tracing_subscriber::fmt::format::FmtSpan;
 
-use super::{
-    confidential::{confidential, files_in},
-    governed::boot,
-    *,
-};
+use super::{confidential::confidential, governed::boot, *};
 
 const MARKER: &str = "bid-4711";
 const TRACEPARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";

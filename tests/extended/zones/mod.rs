@@ -7,6 +7,7 @@ mod groups;
 mod marker;
 mod panics;
 mod refusals;
+mod renewals;
 mod streams;
 
 use mosaik::{

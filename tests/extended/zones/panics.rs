@@ -1,12 +1,13 @@
 //! No panic or error within a zone shows a value. Each test has a control outside the zone, which does.
 
-use std::{collections::BTreeMap, process::Command};
+use std::{collections::BTreeMap, panic::AssertUnwindSafe, process::Command};
 
 use axum::response::IntoResponse;
 use mosaik::{
     Bytes, Datum,
     collections::{CollectionConfig, Map},
     functions::CallError,
+    futures::FutureExt,
     groups::{Configure, Consistency, GroupKey},
     pipelines::{End, Pipeline},
 };
@@ -136,10 +137,10 @@ async fn collection_that_cannot_decode_a_value_shows_neither_it_nor_its_key(node
 }
 
 /// A value that cannot be carried as JSON, with an error that quotes its key.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Twice(#[serde(with = "mosaik::primitives::json")] Flattened);
 
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct Flattened {
     #[serde(flatten)]
     first: BTreeMap<String, u8>,
@@ -155,6 +156,44 @@ async fn collection_that_cannot_encode_a_value_does_not_show_it(nodes: [Network;
         let keys = BTreeMap::from([(MARKER.into(), 1)]);
         let value = Twice(Flattened { first: keys.clone(), second: keys });
         map.insert(1, value).await.unwrap_err().to_string()
+    })
+    .await;
+}
+
+#[mosaik::replicated("panics.drafts", zone = "billing")]
+struct Drafts {
+    bids: Map<u8, Twice>,
+}
+
+#[mosaik::replicated("panics.drafts")]
+struct OpenDrafts {
+    bids: Map<u8, Twice>,
+}
+
+#[mosaik::network_test(sim)]
+async fn transaction_shows_no_value_in_its_error_or_its_panic(nodes: [Network; 2]) {
+    let keys = BTreeMap::from([(MARKER.to_owned(), 1)]);
+    let value = Twice(Flattened { first: keys.clone(), second: keys });
+
+    macro_rules! texts_of {
+        ($drafts:ty) => {{
+            let drafts = <$drafts>::writer(&nodes[1]);
+            drafts.when().online().await;
+            let not_encoded = drafts.transaction(|tx| {
+                tx.bids().insert(1, value.clone());
+                Ok(())
+            });
+            let error = not_encoded.await.unwrap_err();
+
+            let panicking = drafts.transaction(|_| -> Result<(), _> { panic!("{value:?}") });
+            let panic = AssertUnwindSafe(panicking).catch_unwind().await.unwrap_err();
+            format!("{error:?}\n{:?}", panic.downcast_ref::<String>())
+        }};
+    }
+
+    assert_withheld(&nodes, async |zone| match zone {
+        Some(_) => texts_of!(Drafts),
+        None => texts_of!(OpenDrafts),
     })
     .await;
 }

@@ -1,24 +1,18 @@
-//! Nodes that attestation refuses: their readiness, the reports and the log, and three months of renewals.
-
-use std::{error::Error, time::Duration};
+//! Nodes that attestation refuses: their readiness, the reports and the log.
 
 use chrono::{DateTime, TimeDelta, Utc};
 use mosaik::{
     collections::{CollectionConfig, Map},
-    tee::{EndorsementRequest, EndorsementSource, Endorsements},
-    testing::{Faults, simulate},
-    tickets::Expiration,
+    testing::simulate,
+    tickets::{Expiration, TicketValidator},
 };
 use mosaik_tests::{node_log::NodeLog, within};
 use simulated_tee::{Validity, tdx::TcbEvaluation};
-use tokio::time::Instant;
 use tracing::Level;
 
 use super::*;
 
-const HOUR: Duration = Duration::from_secs(3600);
-
-fn now() -> DateTime<Utc> {
+pub(super) fn now() -> DateTime<Utc> {
     let Expiration::At(now) = Expiration::in_n_hours(0) else { unreachable!() };
     now
 }
@@ -143,6 +137,23 @@ fn end_of_collateral_is_warned_of_and_named_and_no_clock_is_blamed() {
     }
 }
 
+#[mosaik::network_test(sim)]
+async fn end_of_collateral_that_only_a_validator_has_is_reported(nodes: [Network; 2]) {
+    let validity = Validity { from: now() - TimeDelta::days(1), until: now() + TimeDelta::days(2) };
+    let store = TcbEvaluation { validity, ..TcbEvaluation::default() }.endorsements();
+    let producer = nodes[0].streams().producer::<u64>();
+    let producer =
+        producer.require_ticket(Domain::validator().with_endorsements(store).named("tdx"));
+    let producer = producer.build().unwrap();
+
+    Domain::default().host(&nodes[1]).install_own_ticket().await.unwrap();
+    let _consumer = nodes[1].streams().consume::<u64>();
+    producer.when().subscribed().await;
+
+    let report = nodes[1].inspector().status(nodes[0].local().id()).await.unwrap();
+    assert!(report.attestation.expiring_collateral(now()).is_some());
+}
+
 #[mosaik::network_test(sim, timeout = "1h")]
 async fn renewal_under_a_clock_that_is_ahead_interrupts_no_stream(nodes: [Network; 2]) {
     let producer =
@@ -154,72 +165,4 @@ async fn renewal_under_a_clock_that_is_ahead_interrupts_no_stream(nodes: [Networ
     nodes.set_clock_ahead(1, secs(30));
     assert!(timeout(secs(1000), producer.when().unsubscribed()).await.is_err());
     assert_eq!(nodes[1].discovery().me().tickets().len(), 1);
-}
-
-/// Issues collateral for 30 days, which from a time on revokes the processor 3.
-struct Manufacturer {
-    revokes_at: Instant,
-}
-
-impl EndorsementSource for Manufacturer {
-    async fn fetch(&self, _: &EndorsementRequest) -> Result<Vec<u8>, Box<dyn Error + Send + Sync>> {
-        let validity =
-            Validity { from: now() - TimeDelta::hours(1), until: now() + TimeDelta::days(30) };
-        let revoked = Vec::from_iter((Instant::now() >= self.revokes_at).then_some(3));
-        Ok(TcbEvaluation { validity, revoked, ..TcbEvaluation::default() }.collateral())
-    }
-}
-
-/// Runs a zone with renewals, daily collateral, a clock that is 30 s ahead, and a revocation after two thirds.
-fn run_for_days(days: u32) {
-    simulate(1, async |simulation| {
-        let nodes = simulation.nodes(4).await;
-        let revokes_at = Instant::now() + 16 * days * HOUR;
-        for (processor, node) in (0..).zip(&nodes) {
-            let (store, manufacturer) = (Endorsements::new(), Manufacturer { revokes_at });
-            let tdx = Domain::validator().with_endorsements(store.clone());
-            node.zones().define(TrustZone::new("bids").require(tdx));
-            Domain { processor, ..Domain::default() }.host(node).set_endorsements(store.clone());
-
-            // The first ticket finds the collateral missing, and the first refresh fetches it.
-            node.tee().ticket().await.unwrap();
-            store.refresh(&manufacturer).await.unwrap();
-            node.tee().install_own_ticket().await.unwrap();
-            tokio::spawn(async move {
-                loop {
-                    sleep(secs(300)).await;
-                    store.refresh(&manufacturer).await.unwrap();
-                }
-            });
-        }
-
-        let producer = nodes[0].streams().producer::<u64>().zone("bids").build().unwrap();
-        let consumers = [1, 3].map(|at| nodes[at].streams().consumer::<u64>().zone("bids").build());
-        let maps = [0, 1, 2].map(|at| map(&nodes[at], 3));
-        sleep(secs(30)).await;
-        nodes.set_clock_ahead(1, secs(30));
-
-        let revoked = async {
-            consumers[1].when().unsubscribed().await;
-            let delay =
-                Instant::now().checked_duration_since(revokes_at).expect("it was cut off before");
-            println!("the revoked node was out after {delay:.0?}");
-            assert!(delay < 24 * HOUR + secs(180));
-        };
-        let offline = maps.iter().map(|map| Box::pin(map.when().offline()));
-        tokio::select! {
-            () = consumers[0].when().unsubscribed() => panic!("the stream has paused on day {}", simulation.elapsed().as_secs() / 86_400),
-            _ = mosaik::futures::future::select_all(offline) => panic!("the map has paused at {:?}", simulation.elapsed()),
-            (out, ()) = async { tokio::join!(timeout(24 * days * HOUR, revoked), sleep(24 * days * HOUR)) } => out.unwrap(),
-        }
-        assert_eq!(producer.consumers().count(), 1);
-        maps[1].insert(1, 1).await.unwrap();
-    });
-}
-
-#[test]
-#[ignore = "long"]
-fn zone_runs_for_days_without_a_pause() {
-    let days = std::env::var("ZONE_DAYS").map_or(3, |days| days.parse().unwrap());
-    run_for_days(days);
 }

@@ -2,15 +2,22 @@
 
 use bytes::Bytes;
 
-use super::{DiskStore, folder::number_of};
+use super::{
+    DiskStore,
+    folder::{is_absent, number_of},
+};
 use crate::{groups::types::error::storage::StorageError, id::UniqueId};
 
 const POLICY: &str = "policy";
 
 impl DiskStore {
-    /// Returns the stored token, if it can be read. It blocks.
-    pub(crate) fn policy_of(&self, class: &UniqueId) -> Option<Vec<u8>> {
-        self.folder.disk.read(&self.folder.file(number_of(class), POLICY)).ok()
+    /// Returns the stored token, if there is one. It blocks.
+    pub(crate) fn policy_of(&self, class: &UniqueId) -> Result<Option<Vec<u8>>, StorageError> {
+        let path = self.folder.file(number_of(class), POLICY);
+        match self.folder.disk.read(&path) {
+            Err(error) if is_absent(&error) => Ok(None),
+            token => token.map(Some).map_err(StorageError::io(&path)),
+        }
     }
 
     pub(crate) async fn store_policy(

@@ -206,12 +206,17 @@ async fn wait_for_policies(parts: &mut WorkerParts) -> Option<()> {
         return Some(());
     };
 
+    let mut logged = None;
     let mut followed = pin!(store.epochs().until_followed(|policy, epoch| {
-        core.set_unready(Some(Unready::Waiting(format!(
+        let reason = format!(
             "{} waits for a document of the policy {policy} with epoch {epoch} or later, as its data has; \
              run `mosaik policy publish`",
             core.config().title.name
-        ))));
+        );
+        if logged.replace(reason.clone()).as_ref() != Some(&reason) {
+            tracing::warn!("{reason}");
+        }
+        core.set_unready(Some(Unready::Waiting(reason)));
     }));
     loop {
         tokio::select! {

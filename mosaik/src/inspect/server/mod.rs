@@ -285,7 +285,10 @@ impl InspectServer {
             attestation: AttestationReport {
                 refusals: self.parts.discovery.ticket_refusals().attestations.records(),
                 #[cfg(feature = "tee")]
-                collateral_expires: self.parts.endorsements.get().1.first_expiry(),
+                collateral_expires: self
+                    .parts
+                    .endorsements
+                    .first_expiry(self.parts.discovery.ticket_refusals()),
                 ..self.parts.attestation.lock().clone()
             },
             rotations: transport

@@ -36,7 +36,7 @@ pub async fn publish(observer: &Observer, file: &Path, out: &Output) -> anyhow::
         files::read(file)?.parse().with_context(|| format!("cannot use {}", file.display()))?;
     let (name, epoch, ticket) = (document.policy(), document.epoch(), document.ticket());
     let id = Some(ticket.id());
-    confirm_exclusions(observer, &document, out).await?;
+    confirm_risks(observer, &document, out).await?;
     observer.network.discovery().add_ticket(ticket)?;
 
     // A survey connects to every node, and so shows it the ticket.
@@ -76,13 +76,22 @@ pub async fn publish(observer: &Observer, file: &Path, out: &Output) -> anyhow::
     Ok(out.either(&json!({ "policy": name, "epoch": epoch, "nodes": nodes }), || out.line(text))?)
 }
 
-/// Asks before a document shuts out running nodes, as a mistyped measurement would.
-async fn confirm_exclusions(
+/// Asks before a document skips an epoch or shuts out running nodes, as one with a typing error would.
+async fn confirm_risks(
     observer: &Observer,
     document: &PolicyDocument,
     out: &Output,
 ) -> anyhow::Result<()> {
     let survey = observer.survey().await;
+    let latest = followers(&survey, document.policy()).map(|(_, own)| own.epoch).max();
+    if let Some(latest) = latest.filter(|latest| document.epoch() > latest.saturating_add(1)) {
+        let epoch = document.epoch();
+        out.confirm(format_args!(
+            "this jumps from epoch {latest} to {epoch}, and no node will follow a lower one again"
+        ))
+        .await?;
+    }
+
     let excluded = survey.reports().filter(|(_, report)| {
         let AttestationReport { policies, measurements, .. } = &report.attestation;
         policies.get(document.policy()).is_some_and(|own| own.epoch < document.epoch())

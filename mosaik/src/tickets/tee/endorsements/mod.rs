@@ -14,15 +14,18 @@ use std::{
     fs::{self, File},
     io::{self, Read, Write},
     path::{Path, PathBuf},
-    sync::Arc,
+    ptr,
+    sync::{Arc, Weak},
 };
 
+use chrono::{DateTime, Utc};
 use tokio::time::Instant;
 
 #[cfg(feature = "download")]
 pub use self::download::Downloader;
 pub use self::refresh::{EndorsementRequest, EndorsementSource};
 use crate::{
+    discovery::TicketRefusals,
     id::UniqueId,
     system::{disk::TEMPORARY, files::sync_dir},
     util::hex::array_from_hex,
@@ -68,6 +71,15 @@ impl NodeEndorsements {
     pub(crate) fn replace(&self, endorsements: Endorsements) {
         let mut current = self.0.lock();
         *current = (current.0 + 1, endorsements);
+    }
+
+    /// Returns the date at which the first collateral or revocation list expires, here or in a store that one
+    /// of the node's validators uses.
+    pub(crate) fn first_expiry(&self, checks: &TicketRefusals) -> Option<DateTime<Utc>> {
+        let used = Vec::from_iter(checks.endorsements.lock().iter().filter_map(Weak::upgrade));
+        let used = used.into_iter().filter_map(|table| table.downcast().ok());
+        let tables = used.chain([self.get().1.table]);
+        tables.filter_map(|table| table.read().expiries().map(|(_, date)| date).min()).min()
     }
 }
 
@@ -164,8 +176,7 @@ impl Endorsements {
         // A changed bit in a signature leaves a list that is well-formed, and revokes nothing.
         let digest = path.file_name().and_then(|name| name.to_str()?.strip_prefix("snp-"));
         let digest = digest.and_then(|digits| array_from_hex::<32>(digits.as_bytes()));
-        let is_intact =
-            digest.is_none_or(|digest| digest == *crate::UniqueId::hash(&content).as_bytes());
+        let is_intact = digest.is_none_or(|digest| digest == *UniqueId::hash(&content).as_bytes());
         let added = if is_intact { self.insert(&content) } else { None };
         let cause = match added {
             Some(Addition::New(_) | Addition::Redundant) => return Ok(()),
@@ -210,6 +221,16 @@ impl Endorsements {
             file.remove();
         }
         Ok(())
+    }
+
+    /// Includes this store in a node's [first expiry](NodeEndorsements::first_expiry), while it exists.
+    pub(crate) fn note_use(&self, checks: &TicketRefusals) {
+        let table: Weak<RwLock<EndorsementTable>> = Arc::downgrade(&self.table);
+        let mut used = checks.endorsements.lock();
+        used.retain(|known| {
+            known.strong_count() > 0 && !ptr::addr_eq(known.as_ptr(), table.as_ptr())
+        });
+        used.push(table);
     }
 
     /// Returns a number that grows with each addition.

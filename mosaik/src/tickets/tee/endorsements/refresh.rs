@@ -117,11 +117,6 @@ impl Endorsements {
         due.chain(table.missing.clone()).collect()
     }
 
-    /// Returns the date at which the first collateral or revocation list expires.
-    pub(crate) fn first_expiry(&self) -> Option<DateTime<Utc>> {
-        self.table.read().expiries().map(|(_, expiry)| expiry).min()
-    }
-
     /// Notes a request for the next refresh.
     pub(in crate::tickets::tee) fn request(&self, request: EndorsementRequest) {
         let missing = &mut self.table.write().missing;
@@ -132,7 +127,7 @@ impl Endorsements {
 }
 
 impl EndorsementTable {
-    fn expiries(&self) -> impl Iterator<Item = (EndorsementRequest, DateTime<Utc>)> {
+    pub(super) fn expiries(&self) -> impl Iterator<Item = (EndorsementRequest, DateTime<Utc>)> {
         let held = std::iter::empty();
         #[cfg(feature = "tdx")]
         let held = held.chain(self.intel.expiries());

@@ -110,12 +110,14 @@ impl Snp {
     }
 
     /// Requires the measurement of this machine. **On AWS and Google Cloud it covers only the firmware,**
-    /// so that any customer's image passes; see the [platforms](crate::guide::attested#platforms).
+    /// so that any customer's image passes, and a warning is logged; see the
+    /// [platforms](crate::guide::attested#platforms).
     ///
     /// # Errors
     /// [`EvidenceError`] if this machine makes no report.
     pub fn from_local() -> Result<Self, EvidenceError> {
         let evidence = local_source().evidence(&[0; 64])?;
+        warn_of_cloud(&std::fs::read_to_string("/sys/class/dmi/id/sys_vendor").unwrap_or_default());
         Ok(Self::new().require_measurement(measurement(&evidence)?))
     }
 
@@ -257,6 +259,22 @@ impl TicketValidator for Snp {
     fn fault(&self) -> Option<&'static str> {
         let is_open = self.measurements.is_empty();
         is_open.then_some("it requires no measurement: call `require_measurement`")
+    }
+
+    fn __endorsements(&self) -> Option<&Endorsements> {
+        Some(&self.endorsements)
+    }
+}
+
+/// Warns if a machine of this vendor measures only its firmware. A report does not show what its measurement
+/// covers. The host chooses the vendor's name, so this is advice and no guard.
+fn warn_of_cloud(vendor: &str) {
+    let vendor = vendor.trim();
+    if ["Amazon EC2", "Google"].contains(&vendor) {
+        tracing::warn!(
+            "`Snp::from_local` admits any customer's image at {vendor}, where the measurement covers only the \
+             firmware; also require a ticket that only your nodes have"
+        );
     }
 }
 

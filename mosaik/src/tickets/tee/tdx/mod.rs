@@ -311,6 +311,10 @@ impl TicketValidator for Tdx {
     fn fault(&self) -> Option<&'static str> {
         (!self.is_bounded()).then_some("it requires no MRTD: call `require_mrtd`")
     }
+
+    fn __endorsements(&self) -> Option<&Endorsements> {
+        self.endorsements.as_ref()
+    }
 }
 
 /// A certificate as text.
