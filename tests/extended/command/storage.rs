@@ -109,6 +109,12 @@ async fn check_finds_damage_in_each_small_file_and_names_a_wrong_key() {
         let map = mosaik::collections::Map::<u8, u8>::new(&node, "check");
         map.when().online().await;
         map.insert(1, 1).await.unwrap();
+
+        // The types are optional, and are stored in the background.
+        let find = |ending: &str| {
+            files_in(&data).into_iter().find(|file| file.to_string_lossy().ends_with(ending))
+        };
+        eventually(secs(10), "the types", || find(".types").is_some()).await;
         node.shutdown().await;
 
         assert_has(&succeeds(&mut check(None)).await, &["no damage"]);
@@ -116,8 +122,7 @@ async fn check_finds_damage_in_each_small_file_and_names_a_wrong_key() {
         fails(&mut check(Some(2)), advice).await;
 
         for ending in ["node.key", ".format", ".types"] {
-            let mut files = files_in(&data).into_iter();
-            let file = files.find(|file| file.to_string_lossy().ends_with(ending)).expect(ending);
+            let file = find(ending).expect(ending);
             let whole = fs::read(&file).unwrap();
             fs::write(&file, &whole[..whole.len() - 3]).unwrap();
 
