@@ -2,7 +2,7 @@
 //!
 //! The client of `dcap-qvl` is not used: it would add a second library of cryptography to the program's TLS.
 
-use std::{error::Error, io, sync::Arc, time::Duration};
+use std::{error::Error, io, time::Duration};
 
 use percent_encoding::percent_decode;
 use reqwest::{Client, StatusCode, header::HeaderMap};
@@ -14,7 +14,6 @@ use tokio::{
 };
 use tokio_rustls::rustls::{
     ClientConfig, RootCertStore,
-    crypto::ring,
     pki_types::{CertificateDer, pem::PemObject},
 };
 
@@ -117,7 +116,7 @@ impl Downloader {
     }
 
     fn client(&self) -> Result<Client, DownloadError> {
-        let tls = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        let tls = ClientConfig::builder_with_provider(iroh::tls::default_provider())
             .with_safe_default_protocol_versions()?
             .with_root_certificates(self.roots.clone())
             .with_no_client_auth();
