@@ -184,7 +184,7 @@ pub fn read_key_file(path: &Path) -> Result<SecretKey, NetworkError> {
     network::read_key_file(path)
 }
 
-/// Verifies all files of a data directory, or of a folder with a log. It blocks.
+/// Verifies the node's key and the groups in a data directory, or in a folder with a log. It blocks.
 ///
 /// # Errors
 /// If it cannot be read, or the key is not its own.
@@ -207,7 +207,8 @@ pub fn check_storage(
             error => error.into(),
         })?;
 
-    check.defects.extend(network::defect_of_key(directory, &encryption).map(|it| it.to_string()));
+    let of_key = network::defect_of_key(directory, &encryption);
+    check.defects.extend(of_key.map(|defect| defect.to_string()));
     Ok(check)
 }
 

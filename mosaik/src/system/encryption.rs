@@ -160,8 +160,8 @@ impl Cipher {
         Some(bytes)
     }
 
-    /// Like [`Self::decrypt`], without fresh memory, which costs more than the cipher. The plain bytes follow
-    /// the nonce. A failure leaves the bytes partly decrypted.
+    /// Like [`Self::decrypt`], without a copy. The plain bytes follow the nonce. A failure leaves the bytes
+    /// partly decrypted.
     pub(crate) fn decrypt_in_place<'a>(
         &self,
         context: &[u8],

@@ -31,7 +31,7 @@ pub(crate) struct SalvagedStore {
     pub(crate) head: Option<(u32, PeerId)>,
     /// True if the log is encrypted, and was read without its key.
     pub(crate) lacks_key: bool,
-    /// The defects of all files but the snapshots.
+    /// The defects of the head, the log, and the files of [`check_small_files`].
     pub(crate) defects: Vec<StorageError>,
     pub(crate) members: Vec<SalvagedMember>,
     /// The number of groups that have not rejoined since their logs were set aside.
@@ -101,7 +101,7 @@ impl SalvagedStore {
     }
 }
 
-/// Returns the defects of the files beside the log and the snapshots. Those that a key encrypts are read only
+/// Returns the defects of the hashed files and of the types. A key encrypts the former, so they are read only
 /// if the head shows that the folder has the right key, or needs none.
 fn check_small_files(
     folder: &StoreFolder,
