@@ -88,10 +88,6 @@ pub mod http {}
 pub mod storage {}
 
 #[doc = include_str!("../../docs/links.md")]
-#[doc = include_str!("../../docs/formats.md")]
-pub mod formats {}
-
-#[doc = include_str!("../../docs/links.md")]
 #[doc = include_str!("../../docs/tickets.md")]
 pub mod tickets {}
 

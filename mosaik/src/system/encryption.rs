@@ -1,4 +1,5 @@
-//! Encryption at rest: XChaCha20-Poly1305 in the STREAM construction, as `docs/formats.md` describes it.
+//! Encryption at rest: XChaCha20-Poly1305 in the STREAM construction, as `contributing/formats.md`
+//! describes it.
 
 use std::{io, ops::Range, path::Path};
 

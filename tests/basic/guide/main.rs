@@ -49,11 +49,13 @@ fn read(path: &Path) -> String {
 }
 
 /// The documents outside the guide.
-const DOCUMENTS: [&str; 8] = [
+const DOCUMENTS: [&str; 10] = [
     "README.md",
     "CHANGELOG.md",
     "CONTRIBUTING.md",
     "SECURITY.md",
+    "contributing/formats.md",
+    "contributing/inside.md",
     "examples/README.md",
     "tests/README.md",
     "tests/reach/README.md",
