@@ -49,7 +49,7 @@ fn read(path: &Path) -> String {
 }
 
 /// The documents outside the guide.
-const DOCUMENTS: [&str; 10] = [
+const DOCUMENTS: [&str; 11] = [
     "README.md",
     "CHANGELOG.md",
     "CONTRIBUTING.md",
@@ -57,6 +57,7 @@ const DOCUMENTS: [&str; 10] = [
     "contributing/formats.md",
     "contributing/inside.md",
     "examples/README.md",
+    "mosaik/benches/README.md",
     "tests/README.md",
     "tests/reach/README.md",
     "tests/campaigns/src/faults/README.md",
