@@ -40,6 +40,9 @@ pub struct ResultsReport {
     /// The first and last index of the commands that it has last reported as computed anew.
     pub recomputed: Option<(u64, u64)>,
     /// True if the group takes no commands, because no member has the acknowledged state.
+    ///
+    /// A closed elastic group does not reform if it loses its majority, because the missing voters hold
+    /// the previous program's state. If they are gone for good, run `mosaik groups recover`.
     pub is_closed: bool,
     /// The fault that an operator must know of, and what to do. The sentence follows the group's name.
     pub problem: Option<String>,

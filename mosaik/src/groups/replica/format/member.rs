@@ -67,6 +67,10 @@ pub struct UpgradeStatus {
 
 /// A write that needs types to which its group has not [switched](crate::guide::upgrading) yet.
 /// Nothing was sent. It succeeds after [`When::upgraded`](crate::groups::When::upgraded).
+///
+/// An elastic group that has gone on without its majority waits for the lost members before it
+/// switches. Meanwhile a transaction gets this error even for reading a collection that the rollout
+/// adds, because the lost members may have switched and filled that collection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NotYet {

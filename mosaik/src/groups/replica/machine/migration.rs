@@ -23,6 +23,52 @@ type VersionInZone = dyn Fn(Option<&'static ZoneLabel>) -> EarlierVersion + Send
 /// It needs the previous machine and not only its state, because a member applies the log with the
 /// previous code until a majority of the voters has the new one. The group then converts its state at
 /// one index of the log, on all members.
+///
+/// `#[group_state]` creates one from its option `migrate`. In a hand-written machine, whose previous
+/// version was `Euros`:
+///
+/// ```no_run
+/// # use mosaik::{Bytes, UniqueId, groups::{ApplyContext, decode_state, encode_state}};
+/// # use mosaik::primitives::encoding::{DecodeError, EncodeError};
+/// use mosaik::groups::{Migration, StateMachine};
+///
+/// # #[derive(Clone, Default)]
+/// # struct Euros(u64);
+/// # impl StateMachine for Euros {
+/// #     type Command = u64;
+/// #     type Response = ();
+/// #     type Query = ();
+/// #     type QueryResult = u64;
+/// #     fn signature(&self) -> UniqueId { "shop.till".into() }
+/// #     fn apply(&mut self, amount: u64, _: &ApplyContext) { self.0 += amount }
+/// #     fn query(&self, (): ()) -> u64 { self.0 }
+/// #     fn snapshot(&self) -> Result<Bytes, EncodeError> { encode_state(&self.0) }
+/// #     fn restore(bytes: &[u8]) -> Result<Self, DecodeError> { decode_state(bytes).map(Self) }
+/// # }
+/// #[derive(Clone, Default)]
+/// struct Cents(u64);
+///
+/// impl StateMachine for Cents {
+/// #     type Command = u64;
+/// #     type Response = ();
+/// #     type Query = ();
+/// #     type QueryResult = u64;
+/// #     fn signature(&self) -> UniqueId { "shop.till".into() }
+/// #     fn apply(&mut self, amount: u64, _: &ApplyContext) { self.0 += amount }
+/// #     fn query(&self, (): ()) -> u64 { self.0 }
+/// #     fn snapshot(&self) -> Result<Bytes, EncodeError> { encode_state(&self.0) }
+/// #     fn restore(bytes: &[u8]) -> Result<Self, DecodeError> { decode_state(bytes).map(Self) }
+///     fn version(&self) -> u32 {
+///         1
+///     }
+///
+///     fn migration() -> Option<Migration<Self>> {
+///         Some(Migration::new(Euros::default(), |euros| Cents(euros.0 * 100)))
+///     }
+///
+///     // The other items are as usual.
+/// }
+/// ```
 #[derive(derive_more::Debug)]
 #[debug("Migration {{ from: {:?} }}", Vec::from_iter(earlier.iter().map(|step| step(None).format.version())))]
 pub struct Migration<M> {
