@@ -100,7 +100,10 @@ pub(crate) async fn accept_loop<F: Future<Output = ()> + Send + 'static>(
         match listener.accept().await {
             Ok((socket, _)) => {
                 let Ok(slot) = slots.clone().try_acquire_owned() else {
-                    warn("too many connections are open");
+                    warn(
+                        "too many connections are open; close idle clients, or for `web::serve` \
+                         add nodes or raise the hard limit on open files",
+                    );
                     continue;
                 };
 

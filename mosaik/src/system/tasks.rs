@@ -185,7 +185,10 @@ impl Tasks {
             Ok(done) => Some(done),
             Err(error) => {
                 if error.is_panic() {
-                    tracing::error!(task = name, "blocking work panicked");
+                    tracing::error!(
+                        task = name,
+                        "blocking work panicked; report the bug with this line, and restart the node"
+                    );
                 }
                 None
             }
@@ -269,7 +272,11 @@ pub(crate) async fn timeout_at<F: Future>(
 
 fn report(task: &'static str, outcome: Result<(), Box<dyn Any + Send>>) {
     if let Err(panic) = outcome {
-        tracing::error!(task, panic = panic_text(&*panic), "a task panicked");
+        tracing::error!(
+            task,
+            panic = panic_text(&*panic),
+            "a task panicked; report the bug with this line, and restart the node"
+        );
     }
 }
 

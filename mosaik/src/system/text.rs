@@ -114,7 +114,7 @@ pub(crate) fn normalize(
     let dropped: BTreeSet<_> = dropped.map(describe_dropped).collect();
     warn(format!(
         "{source} has {}, which is dropped. Earlier releases kept it: to stay with their nodes \
-         and data, set {EXACT}=true",
+         and data, set {EXACT}=true; otherwise remove it from the value",
         Vec::from_iter(dropped).join(" and ")
     ));
     cleaned
