@@ -33,7 +33,7 @@ pub(super) async fn set_aside(folder: &StoreFolder, log: WalContent) -> Result<(
 
     let number = folder.numbers(DAMAGED)?.last().map_or(1, |last| last.saturating_add(1));
     let aside = folder.file(number, DAMAGED);
-    tracing::warn!(%error, folder = %aside.display(), "the stored groups are set aside; delete that folder once all have rejoined with their data");
+    tracing::warn!(%error, folder = %aside.display(), "the stored groups are set aside; delete that folder once all have rejoined with their data, and check the disk. If the other voters are no majority, rescue the data from it with `mosaik storage check --backup`");
 
     let moved = aside.join(path.file_name().unwrap_or_default());
     let text =

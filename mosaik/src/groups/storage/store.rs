@@ -33,7 +33,8 @@ use crate::{
 
 /// The most bytes of log entries that wait for the disk. Further appends wait in their groups.
 pub(super) const QUEUED_BYTES: u32 = 64 << 20;
-/// The time for which a node that ends waits for its last writes.
+/// The time for which a node that ends waits for its last writes, after its members have stopped or
+/// counted the disk as hung. It then abandons them.
 const LAST_WRITES: Duration = Duration::from_secs(10);
 
 /// Holds the lock of the data directory until it is dropped.
@@ -107,7 +108,7 @@ impl DiskStore {
             token.run_until_cancelled(Box::pin(commit)).await;
             disk_tasks.cancel();
             if timeout(LAST_WRITES, disk_tasks.ended()).await.is_err() {
-                tracing::warn!("the node ends while its disk hangs in a write; check that disk");
+                tracing::warn!("the node ends while its disk hangs in a write; check that disk. No acknowledged write is lost");
             }
         });
         Ok(store)

@@ -57,7 +57,7 @@ impl DiskWriter {
         if !content.damage.is_empty() {
             damage::set_aside(&folder, mem::take(&mut content)).await?;
         } else if let Some(StorageError::Damaged { path, reason }) = &content.head_defect {
-            tracing::warn!(path = %path.display(), reason, "a copy of the log's head is damaged, and is written again");
+            tracing::warn!(path = %path.display(), reason, "a copy of the log's head is damaged, and is written again; check that disk. No acknowledged write is lost");
         }
 
         let members = StoredMembers::replay(mem::take(&mut content.batches));
