@@ -20,10 +20,25 @@ use crate::{
 /// variables that describe one node (key, data directory, addresses, tags, labels, storage, metrics
 /// and console), since that node may be running; its own key is in --secret-key-file or
 /// MOSAIK_OPERATOR_KEY_FILE. `bootstrap` is a node of its own, and reads all variables.
+///
+/// A node is selected by its label `name`, or by at least four leading digits of its id. Groups
+/// that share a name are shown as NAME@ID, and a node's /readyz adds the id. Commands accept
+/// NAME@ID or the id, and otherwise choose the group whose key is given.
+///
+/// Values are JSON, as `serde_json` has them; bytes and types with a custom encoding are
+/// hexadecimal. @FILE reads a value from a file, and - from standard input. A string needs no
+/// quotes, unless it is - or starts with @ (write '"@ann"'). A struct needs every field that is not
+/// an Option. Integers keep all their digits. A part that travels as JSON refuses a number that a
+/// float would round, so put a long Decimal in quotes.
+///
+/// The exit code is 1 after a failure, 2 after a wrong command line and 130 after Ctrl-C.
 #[derive(Debug, clap::Parser)]
 #[command(name = "mosaik", version)]
 pub struct Args {
     /// Print JSON: one value, or one on each line for commands that go on
+    ///
+    /// Progress, notes and errors go to standard error, also as JSON. Only log lines and usage
+    /// errors stay plain text.
     #[arg(long, global = true, help_heading = "Output")]
     pub json: bool,
 
@@ -63,9 +78,16 @@ pub struct AccessArgs {
 pub enum Subcommand {
     /// Show the health of the network on one screen
     ///
-    /// Exits with 0 if all is well, with 1 if a group has failed, is split, refuses a member or
-    /// accepts no commands, and with 3 if all groups serve but one lacks a member, or a node is not
-    /// ready.
+    /// Exits with 0 (healthy) if every group is online with all its voters. A reader or learner
+    /// that has stopped does not count, and neither does a warning about results.
+    ///
+    /// Exits with 3 (degraded) if a voter is missing, a member is offline, a node is not ready, a
+    /// role has fewer ready nodes than it wants, or no member of a group reports its status. The
+    /// same holds if a pipeline is stalled, lacks a handler or has failed an item within a minute.
+    ///
+    /// Exits with 1 (broken) if a group has failed on any node, refuses a member, is split or
+    /// accepts no commands. The same holds if no node responds, or after any other finding that is
+    /// marked as a problem, such as members of one build whose states differ.
     Status,
     /// List the nodes of the network
     Peers,
@@ -94,6 +116,10 @@ pub enum Subcommand {
     /// List who produces and consumes each stream, with rate and lag
     Streams,
     /// Print the items of a stream, a topic or a group's outbox, without slowing anything
+    ///
+    /// A tap that falls behind skips items, and says how many. It does not count as a consumer, so
+    /// it shows nothing while the producer waits for its first consumer. The serving node rechecks
+    /// your tickets every second.
     Tap {
         /// Its name, or the first digits of its id
         #[arg(value_name = "STREAM|GROUP")]
@@ -105,6 +131,9 @@ pub enum Subcommand {
         #[arg(long, short = 'n', value_parser = clap::value_parser!(u64).range(1..))]
         count: Option<u64>,
         /// Subscribe as a consumer: the producer treats it like any other, and goes online for it
+        ///
+        /// If the tap then falls behind, the producer waits or drops items, according to its
+        /// `on_lag`.
         #[arg(long)]
         subscribe: bool,
         #[command(flatten)]
@@ -113,15 +142,47 @@ pub enum Subcommand {
     /// List the named subscribers of a topic or an outbox; or move or remove a cursor, which asks first
     Cursors(CursorArgs),
     /// List groups and collections with version, leader, members and lag; or change one
+    ///
+    /// The status of a member is `online` if the group accepts its commands, `offline` while it
+    /// catches up or reaches no leader, `refused` if the others reject its types or settings, and
+    /// `failed` if an error has ended the group on its node. It is `unreachable` if the node does
+    /// not respond or has left, and `unknown` if the node reports no status or has become the
+    /// leader since its report.
+    ///
+    /// A member is `unconfirmed` while it answers calls by asking the leader, instead of trusting
+    /// its own state. It `differs` if its state does not match the group's. In JSON, both are under
+    /// `results`.
+    ///
+    /// The version has the number and a hash of the types in use. The hash changes with the types,
+    /// even if the number does not. The status names the members that delay a switch to new types.
+    /// In JSON they are under `upgrade`; `groups upgrade --help` has the reasons.
     Groups {
         #[command(subcommand)]
         change: Option<GroupCommand>,
     },
     /// Print the entries of a collection, or a part of a group's state
+    ///
+    /// The path into a group's state consists of field names, map keys, indices and enum variants,
+    /// separated by slashes. Write a key that is no string as JSON without spaces. Within a key,
+    /// write ~1 for / and ~0 for ~.
+    ///
+    /// It fails if that part of the state exceeds 8 MiB, or about a million values. Each such
+    /// request makes a member serialize the whole state.
     Get(EntryArgs),
     /// Print the entries of a collection, and then its changes
+    ///
+    /// If it misses some changes, it prints all entries again. The serving node rechecks your
+    /// tickets every second.
     Watch(EntryArgs),
     /// Write an entry of a collection; asks before it replaces one
+    ///
+    /// A map takes KEY VALUE, and a priority queue KEY PRIORITY VALUE. A set, cell or once takes a
+    /// VALUE. A vec or topic appends its VALUE, and a work queue adds it as a new job. Locks cannot
+    /// be written.
+    ///
+    /// An entry has up to 8 MiB, and the write is awaited for up to 30 s. Nothing is written if the
+    /// entry changes while you are asked. A change just after your confirmation may still be
+    /// overwritten, as by any other write.
     Put {
         #[command(flatten)]
         collection: FieldArgs,
@@ -130,6 +191,13 @@ pub enum Subcommand {
         entry: Vec<String>,
     },
     /// Remove an entry of a collection; asks first
+    ///
+    /// A map or priority queue takes the KEY, a set the VALUE, a vec the INDEX, a work queue the
+    /// job's ID, and a cell no argument. Locks take the KEY of the lock to release. A once or topic
+    /// refuses.
+    ///
+    /// Nothing is removed if the entry changes while you are asked. A change just after your
+    /// confirmation may still be lost, as by any other write.
     Del {
         #[command(flatten)]
         collection: FieldArgs,
@@ -138,6 +206,18 @@ pub enum Subcommand {
         key: Option<String>,
     },
     /// Save the state of a group, or of all groups of a node
+    ///
+    /// The group keeps serving, and the backup holds every write that was acknowledged before it
+    /// began. The file appears only when it is complete and synced. It is readable only by its
+    /// owner, and encrypted if the member has a storage key. The pipe behind - may pause for up to
+    /// an hour, as for a passphrase.
+    ///
+    /// With --node and a directory, the groups are saved one after another, each as NAME.ID.backup.
+    /// If one fails, the command goes on with the others, and exits with 1.
+    ///
+    /// A member refuses if its state differs from the group's, or while --await-restore keeps it
+    /// waiting. It serves two backups or restores at a time, and holds all of a backup in memory
+    /// during the transfer.
     Backup {
         #[command(flatten)]
         args: BackupArgs,
@@ -145,12 +225,34 @@ pub enum Subcommand {
         #[arg(long)]
         local: bool,
         /// Freeze the group first, so that it accepts no later write; asks first
+        ///
+        /// A frozen group answers reads, but runs no timers and refuses commands with
+        /// `RequestRefusal::Frozen`. Subscribers see it as offline. It stays frozen until `groups
+        /// resume`, even if it restarts or the backup fails.
         #[arg(long = "final", conflicts_with = "local")]
         is_final: bool,
     },
     /// Give backups to new groups, which have had no command yet
+    ///
+    /// Start every member with an empty data directory and --await-restore GROUP. Until the
+    /// restore, the nodes are not ready, and commands, queries and readers wait. A member's weak
+    /// query fails with `Offline`. Only its local reads, such as `read` and `get`, show the empty
+    /// state. Readers can keep running, and load the restored state once they reach its leader.
+    ///
+    /// With --node and a directory, files are matched to groups by id, or by name if a new key has
+    /// changed the id. If one group fails, or waits for a restore and has no file, the command goes
+    /// on with the others, and exits with 1. The pipe behind - may pause for up to an hour.
+    ///
+    /// The old members must not return. If they do, and their log is longer than the restored log,
+    /// a strict group runs as two copies that both accept writes. `status` then reports a split
+    /// until you stop the old members. If their log is shorter, the restored copy wins. In an
+    /// elastic group one copy always replaces the other, so the restored state can be lost.
     Restore(BackupArgs),
     /// Remove a node from all its groups; asks first
+    ///
+    /// Stop the node first, since a running node joins again. If the other members have restarted
+    /// since it died, they have forgotten its name, so give its id. A strict group lists the
+    /// removed voter as `evicted` until another node takes over its vote.
     Remove {
         /// The first digits of its id, or its label `name`
         peer: String,
@@ -158,6 +260,10 @@ pub enum Subcommand {
         keys: KeyArgs,
     },
     /// Exit with 0 if every group keeps its quorum when this node stops, and its roles keep a node
+    ///
+    /// Only voters that are online and ready count. The last ready node of a role that wants
+    /// several must not stop. Stop one node at a time, because the check cannot know of other
+    /// planned stops.
     MayStop {
         /// The first digits of its id, or its label `name`
         peer: String,
@@ -189,6 +295,12 @@ pub enum Subcommand {
         command: Option<PolicyCommand>,
     },
     /// Run an entry node that keeps its id
+    ///
+    /// It prints the --bootstrap flags to give to other nodes. Without --data-dir or
+    /// --secret-key-file, it stores its key in $XDG_STATE_HOME/mosaik/bootstrap/.
+    ///
+    /// If the network requires tickets, pass the node's own with --ticket. To make it verify those
+    /// of other nodes, pass --issuer, --audience and the issuer's verification key as --key.
     Bootstrap(TicketRequirement),
     /// Measure this machine, or the link to a node
     Bench {
@@ -202,6 +314,62 @@ pub enum Subcommand {
         disk: Option<PathBuf>,
     },
     /// Check this machine and the network, and say what to do about each problem
+    ///
+    /// Give it the flags of the node that misbehaves, except --secret-key-file and --data-dir. If
+    /// that node runs, ignore the finding that its ports are taken. Without --bootstrap, it cannot
+    /// tell a wrong network secret from a network without nodes.
+    ///
+    /// A problem makes it exit with 1, and a warning does not. The checks find:
+    ///
+    /// bind: a listening address that is taken, or does not belong to this machine
+    ///
+    /// multicast: multicast DNS that fails on this machine; network switches are not tested
+    ///
+    /// relay, dht: relays or a DHT that cannot be reached
+    ///
+    /// bootstrap: a bootstrap node that is unreachable, has another network name or secret, or
+    /// requires a ticket
+    ///
+    /// peers: no reachable node, unresponsive peers, or mixed releases of mosaik
+    ///
+    /// tcp: nodes whose TCP lanes have fallen back to QUIC, with the cause
+    ///
+    /// clock, time: clocks that are over 5 s apart, or a group's time that is ahead of its members'
+    /// clocks
+    ///
+    /// size: a state that is slow to clone or at 80% of its `state_limit`, or idempotency keys that
+    /// fill 80% of one node's share
+    ///
+    /// services: timers that are a minute overdue, and subscribers that are a minute behind or
+    /// whose next items were trimmed
+    ///
+    /// streams, functions: incompatible types, refused consumers, or a missing producer, consumer,
+    /// handler or caller
+    ///
+    /// groups: members with conflicting settings, a failed disk, or a group that has failed, has
+    /// lost its majority or has several leaders
+    ///
+    /// clients: a client that reaches no member of its group
+    ///
+    /// results: members whose states differ, commands that were computed anew, a `digest` that
+    /// differs for equal states, or a command that sets a new field before the switch to the new
+    /// types
+    ///
+    /// upgrade: members that delay a switch to new types
+    ///
+    /// quorum: a group that has a member missing, or would stop after losing one more member or
+    /// failure domain
+    ///
+    /// access: an unfinished rotation of keys, or nodes that would be refused once tickets are
+    /// required
+    ///
+    /// attested: refused attestations, collateral that expires, members with different storage
+    /// keys, or missing or conflicting documents of a policy
+    ///
+    /// roles, pipelines: a role with too few ready nodes, or a pipeline that is stalled, lacks a
+    /// handler, fails items or cannot use its group
+    ///
+    /// ready: nodes that are not ready, and why
     Doctor,
     /// Print the completion script of a shell
     Completions { shell: clap_complete::Shell },
@@ -225,6 +393,9 @@ pub enum GroupCommand {
     /// Have the leader hand over to another voter
     StepDown(GroupArgs),
     /// Remove a member; a node that still runs joins again
+    ///
+    /// Given the whole id of a former member, it makes the group forget that member, so that scrubs
+    /// no longer name it. Erase its disk yourself.
     Evict {
         #[command(flatten)]
         group: GroupArgs,
@@ -234,6 +405,18 @@ pub enum GroupCommand {
     /// Go on with the members that are left after the quorum is lost for good; asks first
     Recover(GroupArgs),
     /// Switch to the newer types that all members have; the previous program cannot come back then
+    ///
+    /// It returns when the group has switched, or fails and names the members that block the
+    /// switch. If no upgrade is pending, it succeeds, with `has_switched: false` in JSON. Each
+    /// member logs "has switched to version" when it switches.
+    ///
+    /// It overrules two of the reasons for which a group waits: `by-hand`, a member that is set to
+    /// --upgrade by-hand, and `lost-members`, an elastic group that has reformed and waits for its
+    /// lost voters.
+    ///
+    /// The other reasons need you to act. `other-types`: upgrade the member, or let it leave.
+    /// `unreachable`: bring the member back, or remove it. `migration-fails`: correct the error
+    /// that the member logs.
     Upgrade(GroupArgs),
     /// Open a closed group with this build's results in place of the acknowledged ones; asks first
     Accept(GroupArgs),
@@ -248,10 +431,28 @@ pub enum GroupCommand {
         above: u64,
     },
     /// Erase all but the present state from the members' files; asks first
+    ///
+    /// It returns when the members have erased their files. It names those that are unreachable,
+    /// which scrub when they return, and exits with 1. It also names each former member that may
+    /// still have files, up to 1,024. Start that node, or erase its disk and pass its whole id to
+    /// `groups evict`.
+    ///
+    /// An elastic group that has gone on without its majority refuses, since a scrub would erase
+    /// the commands that a merge replays. Wait for the lost members, replace them, or evict them by
+    /// their whole ids.
+    ///
+    /// The commands that `once` remembers are erased, but a 64-bit hash of each stays until its key
+    /// expires, to recognize a retry. Backups, the items of outboxes and topics, and the file
+    /// system's free blocks are not erased.
+    ///
+    /// A node empties its groups/NUMBER.damaged folders only once it has rejoined all its groups,
+    /// since they may hold a last copy. It counts as pending until then.
     Scrub {
         #[command(flatten)]
         group: GroupArgs,
         /// Also erase the responses that the keys of `once` keep; the keys still apply once
+        ///
+        /// A client that retries such a command gets `Undecodable`.
         #[arg(long)]
         forget_keys: bool,
     },

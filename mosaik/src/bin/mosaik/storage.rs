@@ -25,13 +25,19 @@ use crate::{
 pub enum StorageCommand {
     /// Verify a data directory, and list the groups in it
     ///
-    /// Exits with 1 if a file is damaged. It changes nothing in the directory. Of an encrypted one, it
+    /// It verifies the node's key, the log, the snapshots and the descriptions of types, and exits
+    /// with 1 if one is damaged. It changes nothing in the directory. Of an encrypted one, it
     /// verifies only the checksums of the log, unless --storage-key-file names the key.
     Check {
         /// The data directory, or a folder of damaged files in it
         #[arg(value_name = "DIR", value_parser = files::path())]
         directory: PathBuf,
         /// Write a backup of each group to this directory, with all that is left of its log
+        ///
+        /// A backup has the group's snapshot, and its log up to the first damaged or missing entry.
+        /// It may lack acknowledged commands, and include unacknowledged ones. A restore runs the
+        /// logged commands again, and `ctx.group_id()` and `ctx.network_id()` then return the new
+        /// group's ids.
         #[arg(long, value_name = "DIR", value_parser = files::path())]
         backup: Option<PathBuf>,
     },

@@ -190,6 +190,8 @@ impl CollectionView {
     /// Writes an entry to the selected field, and returns the new version. `entry` has a value for
     /// each column; for a vector, a work queue or a topic only the element, which is appended.
     ///
+    /// An entry has up to 8 MiB. The member waits up to 30 s for the write.
+    ///
     /// # Errors
     /// [`InspectError::Field`], [`InspectError::Columns`] and [`InspectError::Shape`] if the entry
     /// does not fit, [`InspectRefusal::Failed`] if the write fails or a `Once` has its value,

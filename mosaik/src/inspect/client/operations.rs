@@ -141,6 +141,9 @@ impl Inspector {
     /// Returns a part of the state of a `#[group_state]` as JSON, without control characters. `path` has
     /// [fields, keys and indices](crate::guide::operating#repairing-a-record) between slashes.
     ///
+    /// The member serializes the whole state for each request. It refuses a part of over 8 MiB, or
+    /// of about a million values.
+    ///
     /// # Errors
     /// As [`Inspector::recover`].
     pub async fn read_state(

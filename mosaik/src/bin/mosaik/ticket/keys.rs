@@ -24,6 +24,11 @@ const IN_PEM: [JwtAlgorithm; 9] = {
 pub struct TicketKeyArgs {
     /// File with the key: PEM, hexadecimal digits (HS256, HS384, HS512 or EdDSA), a JWK set to verify
     /// with, or the secret of a SharedKey
+    ///
+    /// The content determines the algorithm. A PEM key or JWK set has that of the key's type, by
+    /// default RS256 for RSA. 64, 96 or 128 hexadecimal digits mean HS256, HS384 or HS512, but 64
+    /// mean EdDSA with --algorithm EdDSA. With --algorithm shared, any text is the secret of a
+    /// SharedKey, without its final newline.
     #[arg(long, value_name = "FILE", value_parser = files::path())]
     key: Option<PathBuf>,
     /// A JWT algorithm such as EdDSA or RS256, or `shared` for a SharedKey [default: by the key]

@@ -35,6 +35,10 @@ use crate::{
 #[derive(Debug, clap::Subcommand)]
 pub enum TicketCommand {
     /// Print a ticket for a node
+    ///
+    /// A JSON Web Token is printed in its usual form. Any other ticket is printed as CLASS:DATA,
+    /// its type's id and its content, both in hexadecimal. Tickets that need hardware attestation
+    /// cannot be issued.
     Issue(IssueArgs),
     /// Print what a ticket says, without checking it
     Show {
