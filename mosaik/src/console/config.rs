@@ -13,6 +13,18 @@ const DEFAULT_PORT: u16 = 4780;
 const MIN_TOKEN: usize = 16;
 
 /// The address of a console, and who may see it.
+///
+/// ```no_run
+/// # async fn example(network: mosaik::Network, token: String) -> anyhow::Result<()> {
+/// use mosaik::console::{Config, Console};
+///
+/// let config = Config::default()
+///     .with_address("10.0.0.7:4780".parse()?)
+///     .with_token(token)
+///     .with_host("console.internal");
+/// let _console = Console::serve(&network, config)?;
+/// # Ok(()) }
+/// ```
 #[derive(Clone, Default, derive_more::Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Config {
@@ -38,7 +50,9 @@ pub enum ConsoleError {
     #[error("the console's token must be 16 or more letters, digits and characters of -._~")]
     BadToken,
     /// The node is [confidential](crate::network::NetworkBuilder::confidential).
-    #[error("a confidential node serves no console; run `mosaik console` on another machine")]
+    #[error(
+        "a confidential node serves no console; run `mosaik bootstrap --console` on another machine"
+    )]
     Confidential,
     /// The address cannot be bound, most often because another process has it.
     #[error("the console cannot listen at {address}: {reason}; choose another address")]

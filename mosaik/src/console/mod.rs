@@ -47,6 +47,10 @@ pub struct Console {
 impl Console {
     /// Starts to serve the page. Call it within a tokio runtime.
     ///
+    /// While no browser shows the page, the console queries no peers. Its events then record only
+    /// peers that join, leave or crash, and a crash only after five minutes, or when the peer
+    /// restarts. While it is shown, a peer is listed as dead after 5 s without a response.
+    ///
     /// # Errors
     /// See [`ConsoleError`].
     pub fn serve(network: &Network, config: Config) -> Result<Self, ConsoleError> {

@@ -12,7 +12,7 @@ use crate::{
     inspect::{InspectError, TappedDatums},
 };
 
-/// The most producers that one page follows.
+/// The most producers that one page follows. Each sends a sample of ten items for an update.
 pub(super) const MAX_PRODUCERS: usize = 8;
 
 type Tap = BoxStream<'static, Result<TappedDatums, InspectError>>;

@@ -22,7 +22,7 @@ use crate::{
 /// The time between two updates of the page.
 pub(super) const UPDATE_INTERVAL: Duration = Duration::from_millis(500);
 /// The most reports that are requested for one update. In a larger network each peer is polled less
-/// often.
+/// often: every ten seconds with 500 active peers.
 const REQUESTS_PER_UPDATE: usize = 25;
 /// The longest that the first view waits for the first reports, without which it has no names.
 const FIRST_REPORTS: Duration = Duration::from_millis(200);
@@ -32,7 +32,8 @@ const MAX_REQUESTS: usize = 64;
 const REPORT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time after which a peer that gave no report is polled again.
 const AFTER_FAILURE: Duration = Duration::from_secs(5);
-/// The same for a peer that announces nothing, in a network of more than [`REQUESTS_PER_UPDATE`].
+/// The same for a peer that announces no stream, function or group and runs no role, in a network of
+/// more than [`REQUESTS_PER_UPDATE`].
 const IDLE_PEER: Duration = Duration::from_secs(60);
 
 /// The network at one update.

@@ -3,6 +3,9 @@
 //! Such a member has forgotten votes and entries that it acknowledged. So each member reports how
 //! far its disk has come, the others store that, and they show it to the member in each handshake.
 //! An observer shows nothing: it gets the member's history, and gives up its own copy.
+//!
+//! Members report at their start, and four times a second during writes. So the loss of only the
+//! latest writes may go undetected. A group of one detects nothing.
 
 use std::collections::VecDeque;
 

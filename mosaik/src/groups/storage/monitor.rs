@@ -1,4 +1,10 @@
 //! Times the writes of a store, and reports a disk that fails or hangs.
+//!
+//! A write is *overdue* once it has outlasted what a slow disk would take: `SLOWDOWN` times the
+//! previous write, up to `MAX_EARNED`, and its bytes at `SLOWEST_DISK`. The unsynced bytes of a
+//! snapshot count too, which adds up to 8 s. The disk counts as *hung* for a member when a write is
+//! overdue by that member's `stall_limit`: four leader timeouts, 3.6 s by default and at least 3 s.
+//! If the member leads, it is replaced about 2 s later.
 
 use std::{pin::pin, sync::Arc, time::Duration};
 

@@ -113,7 +113,9 @@ impl Wal {
             return Err(error);
         }
 
-        // The head is not synced: after a power cut it may lag, which hides no batch.
+        // The head is not synced: after a power cut it may lag, which hides no batch. But
+        // damage beyond it, in roughly the last 30 s of the log, then looks like an unfinished write,
+        // and is discarded: the directory is rolled back.
         let head = WalHead { end: self.head.end + (HEADER_BYTES + body.len()) as u64, ..self.head };
         head_file.write_at(0, &self.encode_head(&head, &tag)).await?;
         self.head = head;
