@@ -66,6 +66,8 @@ pub struct Config {
     pub local_directory: Option<PathBuf>,
     /// Enables discovery on the LAN by multicast DNS. Default true. A node sends nothing if it
     /// listens on loopback only or lacks the feature `mdns`.
+    ///
+    /// It uses all IPv4 interfaces, but only the system's preferred IPv6 interface.
     pub mdns: bool,
     /// Disables the DHT, through which nodes find each other anywhere on the internet. Default
     /// false. A node also skips the DHT if it is

@@ -89,6 +89,14 @@ impl Discovery {
     }
 
     /// Returns a snapshot of the peers that this node knows.
+    ///
+    /// ```no_run
+    /// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+    /// for peer in network.discovery().catalog().peers() {
+    ///     println!("{} produces {} streams", peer.id(), peer.streams().len());
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn catalog(&self) -> Catalog {
         self.shared().catalog()
     }
@@ -102,6 +110,19 @@ impl Discovery {
     ///
     /// A listener that falls more than `events_backlog` events behind loses the oldest and is
     /// told so; the catalog then has what it missed.
+    ///
+    /// ```no_run
+    /// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+    /// use mosaik::discovery::Event;
+    ///
+    /// let mut events = network.discovery().events();
+    /// while let Ok(event) = events.recv().await {
+    ///     if let Event::PeerDiscovered(peer) = event {
+    ///         println!("{} has joined", peer.id());
+    ///     }
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn events(&self) -> broadcast::Receiver<Event> {
         self.shared().events()
     }
@@ -159,6 +180,12 @@ impl Discovery {
 
     /// Tags this node; visible in its catalog at return, then announced. Tags that do not fit into
     /// a record (256 KiB in all) are refused with a warning in the log.
+    ///
+    /// ```no_run
+    /// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+    /// network.discovery().add_tags(mosaik::tag!("indoor"));
+    /// # Ok(()) }
+    /// ```
     pub fn add_tags<V>(&self, tags: impl IntoIterOrSingle<Tag, V>) {
         self.warn(self.try_add_tags(tags));
     }
@@ -311,6 +338,10 @@ impl Discovery {
 
     /// Watches the latest clock skew that made this node or a peer refuse the other's record. Skew
     /// is also logged, once an hour for each peer.
+    ///
+    /// A peer that is already connected keeps the node's last record for as long as the connection
+    /// lasts, so their streams and calls go on. It sees no changes of that record, such as new tags
+    /// or functions.
     pub fn clock_skew(&self) -> watch::Receiver<Option<ClockSkew>> {
         self.shared().skews.subscribe()
     }

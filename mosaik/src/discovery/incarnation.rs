@@ -13,6 +13,9 @@ use tokio::time::Instant;
 
 /// The uptime within which a node attributes a newer record of its id to its previous run. Later,
 /// it assumes a twin and stops with `Error::Superseded`.
+///
+/// Only their start times order two runs. So a node that restarts with its clock set back stops
+/// too, if it first receives the record of its previous run after this time.
 const YOUNG: Duration = Duration::from_secs(60);
 
 /// The start time of this run, and whether the run has been redated.

@@ -38,6 +38,13 @@ pub enum BuilderError {
 }
 
 /// Builds a [`Handler`]; created by [`Functions::handler`].
+///
+/// ```no_run
+/// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+/// let builder = network.functions().handler::<u64, u64, ()>().with_function_id("math.double");
+/// let _serving = builder.serve(|number, _context| async move { Ok(2 * number) })?;
+/// # Ok(()) }
+/// ```
 #[derive(derive_more::Debug)]
 #[must_use = "nothing is served before `serve`"]
 pub struct Builder<'f, Req, Res, E = ()> {
@@ -97,8 +104,8 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
     }
 
     /// Limits the number of concurrent calls. Further calls are refused immediately, so that their
-    /// callers try another handler. While it has items of a pipeline, they first wait for up to 3 s.
-    /// Default: unlimited.
+    /// callers try another handler. While it has items of a pipeline, they first wait for up to 3 s,
+    /// so that every caller gets a share. Default: unlimited.
     pub fn with_max_concurrent(mut self, calls: usize) -> Self {
         self.max_concurrent = Some(calls);
         self

@@ -37,6 +37,28 @@ pub(super) type KeyHasher<In> = Arc<dyn Fn(&In) -> u64 + Send + Sync>;
 /// A function as a step of a pipeline. Any [`Caller`] converts into one.
 ///
 /// The caller's timeout, requirements and preferred tags apply to each attempt.
+///
+/// # Load
+/// The source spreads items over the handlers, oldest first. Preferred handlers are filled first,
+/// and by default the source's own is last. A handler gets two items at first, and then as many as
+/// it would finish in three quarters of the timeout, by its latest response. If single calls take
+/// so long that this share cannot grow, the source doubles it until a call times out, and tries
+/// that again after five minutes. Each source adapts by itself.
+///
+/// # Broken handlers
+/// A handler that panics or times out with several items, and responds to none, is only probed with
+/// one item at a time. The pauses double: beside a working handler up to five minutes, otherwise up
+/// to 2 s after a panic, or four times the timeout after a timeout.
+///
+/// A run of bad items looks the same, until the handler responds to a later item. Without another
+/// handler, the waiting items take turns as probes, the newest first, and only its own probes count
+/// towards an item's `retry_for`. So such a run may take hours to fail if no good item follows. The
+/// very first item can fail by three panics at a broken handler, if no other waits.
+///
+/// # Versions of a type
+/// An item waits for a handler that has all the fields that it sets. Inside a type that travels as
+/// JSON, a field is set unless it is `null` or an empty list or map. A renamed field counts as new
+/// there, as does an integer that became a float.
 #[derive(derive_more::Debug)]
 #[debug("Stage({caller:?})")]
 pub struct Stage<Req, Res, E = ()> {
@@ -53,6 +75,9 @@ impl<Req, Res, E> From<Caller<Req, Res, E>> for Stage<Req, Res, E> {
 impl<Req, Res, E> Stage<Req, Res, E> {
     /// Sets the most items that this source gives one handler at a time: at least 1, and 64 by default.
     /// A handler gets fewer if it would not finish them within the timeout.
+    ///
+    /// `#[mosaik::pipeline]` sets this to the function's `concurrency`, if that is a literal.
+    /// Otherwise the source learns a lower limit from the handler's refusals.
     #[must_use]
     pub fn with_concurrency(self, items: usize) -> Self {
         Self { concurrency: items.max(1), ..self }
@@ -125,7 +150,7 @@ impl<In: Send + 'static, Last: Send + 'static, Out: Send + 'static> Builder<In, 
     }
 
     /// Sets the time for which an item is retried at a stage that fails. Default: five minutes. The wait
-    /// for a handler does not count.
+    /// for a handler does not count, nor does the item's first timeout.
     pub fn with_retry_for(mut self, time: Duration) -> Self {
         self.parts.retry_for = time;
         self

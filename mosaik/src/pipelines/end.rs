@@ -58,6 +58,9 @@ impl<Arg: Send + 'static, Ret: Send + 'static> End<Arg, Ret> {
     }
 
     /// A function. It gets one item of a key at a time, and each at least once.
+    ///
+    /// A handler that is cut off may work on an item for a few seconds after its repetition has
+    /// begun.
     pub fn function<E: Sent + Debug>(function: impl Into<Stage<Arg, Ret, E>>) -> Self
     where
         Arg: Sent,

@@ -61,6 +61,13 @@ pub enum ItemFailure {
         stage: String,
     },
     /// Three handlers were lost while they had the item, which may have killed them.
+    ///
+    /// A source cannot tell a killed handler from a broken link, so three links that break during
+    /// an item's calls to one stage have the same effect.
+    ///
+    /// An item that has lost two handlers runs alone: it shares its handler with no item of its
+    /// source, and with no other that runs alone. A deadly item of another source that has lost
+    /// fewer handlers can still cost it its third handler.
     #[error(
         "three handlers of {stage} were lost while they had the item, which may have killed them or blocked their threads"
     )]

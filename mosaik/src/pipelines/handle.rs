@@ -29,6 +29,12 @@ use crate::{
 /// Cheap to clone. Clones share one window and one order, while each `open` creates another source. It
 /// keeps its member or client running. Dropping it cancels no item. [`Builder`](super::Builder) has an
 /// example.
+///
+/// # Stopping
+/// A stopping node finishes its window, and still serves its own pipelines' calls. It gives up the
+/// rest after 5.5 s of the default shutdown timeout of 9 s, or after that share of another. Nodes
+/// that each have all roles may stop together: they stay in the group for each other, unless
+/// `--inspection=false` hides their windows.
 #[derive(derive_more::Debug)]
 #[debug("Pipeline({})", source.name)]
 pub struct Pipeline<In, Out> {
@@ -42,6 +48,14 @@ impl<In: Clone + Serialize + Send + 'static, Out: Send + 'static> Pipeline<In, O
     /// unresolved items or 16 MiB.
     ///
     /// Cancel safe: the item is taken only if this returns a receipt.
+    ///
+    /// ```no_run
+    /// # async fn example(pipeline: mosaik::pipelines::Pipeline<u64, u64>) -> anyhow::Result<()> {
+    /// let first = pipeline.submit(1).await?;
+    /// let second = pipeline.submit(2).await?; // both are on their way
+    /// println!("{} and {}", first.await?, second.await?);
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// See [`SubmitError`].

@@ -35,6 +35,8 @@ pub struct PipelineReport {
     /// The age of the oldest of them, in milliseconds.
     pub oldest_ms: u64,
     /// The step that this item waits for, with the cause: "a handler of rollup.check: …".
+    /// It includes a stage's error, unless the function is declared with `require`, a ticket or a
+    /// zone.
     pub waits_for: Option<String>,
     /// True if it has waited for 10 s or more.
     pub is_stalled: bool,

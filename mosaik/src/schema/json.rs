@@ -63,6 +63,44 @@ struct JsonText {
 
 /// A value that travels as JSON text, where there is no field for the attribute: an item of a stream,
 /// a parameter, a result, or the value of a collection.
+///
+/// ```
+/// # fn main() -> anyhow::Result<()> {
+/// use mosaik::primitives::{
+///     encoding::{decode, encode},
+///     json::Json,
+/// };
+///
+/// let sent = encode(&Json(vec![1.5, 2.0]))?;
+/// assert_eq!(*decode::<Json<Vec<f64>>>(&sent)?, [1.5, 2.0]);
+/// # Ok(()) }
+/// ```
+///
+/// # Limits
+/// These hold for all three ways to mark a value as JSON.
+///
+/// - The keys of objects are sorted, so that all members write equal text. So is a `HashSet` with a
+///   random hasher, but imbl's only outside wrappers such as `transparent`. One with a fixed
+///   hasher, such as `FxHashSet`, keeps its order, because stored keys and hashes may depend on
+///   that.
+/// - Each value is read back before it is sent or stored, and is refused if its JSON then differs,
+///   apart from its order. Examples are a `NaN`, a `Some(None)`, an `untagged` variant that loses
+///   fields to an earlier one, and a `RawValue` that is not sorted and compact (carry it as a
+///   `String`). Of two `untagged` variants with the same JSON, the first wins.
+/// - If a command computes such a value in a state, snapshots and outboxes have what JSON makes of
+///   it, and the member logs an error. A command that returns such a value is applied, and its
+///   caller gets an error.
+/// - Integers must fit in 64 bits, and values nest at most 127 deep.
+/// - Map keys must be text or numbers. In a type that uses serde's `tag`, `untagged` or `flatten`,
+///   they must be text. A flattened map's keys must differ from the enclosing type's field and tag
+///   names.
+/// - With rust_decimal's feature `serde-float`, a `Decimal` hands serde only a float, which keeps
+///   15 digits. mosaik refuses a decimal whose float shows more. It cannot see that
+///   `1.000000000000000001` has become `1.0`, nor a decimal behind `with`, `into` or an untagged
+///   newtype variant. So it warns once for each type.
+/// - serde_json's feature `arbitrary_precision` keeps more digits of a `Value`, so build all
+///   members with it or none.
+/// - serde_json widens an `f32` to `f64`, so `0.1` appears as `0.10000000149011612`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Json<T>(pub T);
 

@@ -192,6 +192,14 @@ impl Streams {
 
     /// Begins to build a producer, with options. Those that `#[mosaik::stream]` declares for the type's
     /// own stream hold too: the builder adds to their requirements, and can replace the other values.
+    ///
+    /// ```no_run
+    /// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+    /// let builder = network.streams().producer::<(u32, String)>();
+    /// let lines = builder.with_stream_id("log.lines").build()?;
+    /// lines.send((1, "started".into())).await?;
+    /// # Ok(()) }
+    /// ```
     pub fn producer<D>(&self) -> producer::Builder<'_, D> {
         producer::Builder::new(self)
     }

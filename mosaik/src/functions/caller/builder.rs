@@ -27,6 +27,16 @@ use crate::{
 type CallerOnlineWhen = dyn FnOnce(HandlerConditions) -> HandlerConditions + Send;
 
 /// Builds a [`Caller`]; created by [`Functions::caller`].
+///
+/// ```no_run
+/// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+/// use mosaik::functions::{Caller, Preference};
+///
+/// let builder = network.functions().caller().with_function_id("math.double");
+/// let double: Caller<u64, u64> = builder.prefer(Preference::Spread).build();
+/// assert_eq!(double.call(21).await?, 42);
+/// # Ok(()) }
+/// ```
 #[derive(derive_more::Debug)]
 #[must_use = "nothing is called before `build`"]
 pub struct Builder<'f, Req, Res, E = ()> {
@@ -103,6 +113,10 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
 
     /// Chooses among several handlers. Default: the nearest peer, or else this node. May be called more than once, see
     /// [`Preference`]. Another handler is called if the preferred ones refuse or cannot be reached.
+    ///
+    /// Before a call falls back to a handler without the preferred tag, or to its own node, a
+    /// better handler gets up to 1 s to connect. Calls do not wait for one that has missed this
+    /// time before, or whose connection has timed out.
     pub fn prefer(mut self, preference: Preference) -> Self {
         self.preferences.add(preference);
         self

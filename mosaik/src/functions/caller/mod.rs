@@ -54,6 +54,14 @@ use crate::{
 /// # Ok(())
 /// # }
 /// ```
+///
+/// # Connections
+/// Calls go to handlers to which the node has a connection, because a killed node stays in the
+/// catalog for five minutes. The node dials the other handlers in the background, once for all its
+/// callers. If no handler is connected, a call dials several at once, and takes the first that
+/// connects.
+///
+/// If calls take over 100 ms, a node can start only about 5,000 per second to each peer.
 pub struct Caller<Req, Res, E = ()> {
     core: Arc<CallerState>,
     when: When,
@@ -89,6 +97,20 @@ impl<Req: Sent, Res: Sent, E: Sent> Caller<Req, Res, E> {
 impl<Req: Sent, T: Sent, E: Sent> Caller<Req, Streamed<T>, E> {
     /// Calls a function that responds with a stream, and waits until that begins, as
     /// [`Caller::call`] does for a response.
+    ///
+    /// ```no_run
+    /// #[mosaik::function("log.tail")]
+    /// async fn tail(lines: usize) -> impl mosaik::futures::Stream<Item = String> + use<>;
+    ///
+    /// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+    /// use mosaik::futures::StreamExt;
+    ///
+    /// let mut lines = tail::caller(&network).stream(20).await?;
+    /// while let Some(line) = lines.next().await {
+    ///     println!("{}", line?);
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// See [`CallError`].

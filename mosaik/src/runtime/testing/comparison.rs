@@ -13,6 +13,26 @@ const POLL: Duration = Duration::from_millis(10);
 /// Makes the groups that these nodes join from now on, also after a restart, compare their states and
 /// responses [after each command](crate::guide::testing#determinism). Collections are not compared.
 ///
+/// ```no_run
+/// # async fn example(nodes: [mosaik::Network; 3]) -> anyhow::Result<()> {
+/// let comparison = mosaik::testing::compare_each_command(&nodes);
+/// // Join the groups and send their commands here.
+/// comparison.finish().await;
+/// # Ok(()) }
+/// ```
+///
+/// # Limits
+/// - A command's results are compared only between members that had the same build, types and state
+///   before it. To check that states still match after an upgrade or after loading a snapshot, call
+///   [`assert_no_divergence`](super::assert_no_divergence).
+/// - The comparison ignores the order of a `HashMap` or `HashSet`, but not of a `Vec` collected
+///   from one.
+/// - When commands are sent as a batch, states are compared only after the whole batch.
+/// - The failure message does not name the differing field if the group has a trust zone or a
+///   hand-written `StateMachine`.
+/// - Large states slow the test, because they are encoded for every command. Only the latest 256
+///   MiB of states and responses are kept for comparison.
+///
 /// # Panics
 /// If a node has joined a group already, or is part of another comparison.
 pub fn compare_each_command(nodes: &[Network]) -> CommandComparison {

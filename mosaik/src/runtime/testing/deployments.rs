@@ -4,6 +4,18 @@ use super::faults::{restart_as, simulated};
 use crate::{Network, network::NetworkBuilder};
 
 /// Gives simulated nodes another build, to [test a rollout](crate::guide::testing#a-rollout).
+///
+/// ```no_run
+/// # async fn example(mut nodes: [mosaik::Network; 3]) -> anyhow::Result<()> {
+/// use mosaik::testing::Deployments;
+///
+/// for at in 0..nodes.len() {
+///     nodes.deploy(at, "fixed").await;
+///     // Join the node's groups again here.
+///     nodes[at].readiness().wait().await?;
+/// }
+/// # Ok(()) }
+/// ```
 pub trait Deployments {
     /// Stops a node in order if it still runs, and starts it with this
     /// [build id](crate::network::NetworkBuilder::with_build_id). All else is as in

@@ -11,7 +11,18 @@ use crate::{
 /// Injects faults into the disks of simulated nodes: `nodes.cut_power(1)`.
 ///
 /// In a function with `#[mosaik::network_test(sim, disk)]` the trait is in scope; elsewhere import
-/// it. [`Faults::restart`] starts a node from its disk.
+/// it. [`Faults::restart`] starts a node from its disk. It panics if the node's log is damaged and
+/// its disk also refuses writes. Reads neither fail nor take time.
+///
+/// ```no_run
+/// # async fn example(mut nodes: [mosaik::Network; 3]) -> anyhow::Result<()> {
+/// use mosaik::testing::{DiskCondition, DiskFaults, Faults};
+///
+/// nodes.set_disk(0, DiskCondition::Full);
+/// nodes.cut_power(1);
+/// nodes.restart(1).await;
+/// # Ok(()) }
+/// ```
 ///
 /// # Panics
 /// Every method panics if the node has no simulated disk, or the index is out of bounds.

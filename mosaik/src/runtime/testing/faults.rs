@@ -36,9 +36,13 @@ pub trait Faults {
     fn partition(&self, groups: &[&[usize]]);
 
     /// Drops all traffic from one node to the other. The reverse direction is unchanged.
+    ///
+    /// After 5 s, the node that receives nothing closes the connection. Its peer is not told, and
+    /// closes the other end 5 s later.
     fn cut(&self, from: usize, to: usize);
 
-    /// Undoes [`Faults::cut`], and a partition for this direction.
+    /// Undoes [`Faults::cut`], and a partition for this direction. Data that was sent over the cut
+    /// link arrives one round trip later.
     fn mend(&self, from: usize, to: usize);
 
     /// Undoes every cut. Link qualities are unchanged.

@@ -12,6 +12,7 @@
 //!
 //! A type may refuse all of the tracer's samples, as an id with a checksum does. Values that
 //! contain it are then checked when they are sent ([`sent`]). So are those with JSON, which no sample covers.
+//! That roughly doubles the time to encode them.
 
 mod checker;
 mod differences;

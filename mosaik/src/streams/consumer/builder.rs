@@ -168,6 +168,8 @@ impl<D, S> Builder<'_, D, S> {
     ///
     /// The round-trip time is measured before a producer is checked first; when it has changed
     /// noticeably the producer is checked again.
+    ///
+    /// If the predicate panics, the producer is not used.
     pub fn require<F>(mut self, predicate: F) -> Self
     where
         F: Fn(&PeerInfo) -> bool + Send + Sync + 'static,
@@ -203,6 +205,17 @@ impl<D, S> Builder<'_, D, S> {
     /// series](crate::streams::producer::Builder::in_series), it resumes at the same position.
     /// Otherwise the first producer's items that the application has not received are an
     /// [`Event::Gap`](super::Event::Gap).
+    ///
+    /// A producer counts as nearer if its round trip is at least 30% and 2 ms shorter. One that has
+    /// refused the consumer or was not reached is avoided for 30 s.
+    ///
+    /// ```no_run
+    /// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+    /// use mosaik::streams::Preference;
+    ///
+    /// let prices = network.streams().consumer::<u64>().prefer(Preference::Nearest).build();
+    /// # Ok(()) }
+    /// ```
     pub fn prefer(mut self, preference: Preference) -> Self {
         self.options.config.preferences.get_or_insert_default().add(preference);
         self.options.config.includes_local |= preference == Preference::Local;
@@ -226,6 +239,38 @@ impl<D, S> Builder<'_, D, S> {
     ///
     /// Items that wait at a busy member move to an idle one, and are marked too. A
     /// [drain](crate::Network::drain) waits until the member reads again or is dropped.
+    ///
+    /// ```no_run
+    /// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+    /// let mut worker = network.streams().consumer::<String>().in_group("workers").build();
+    /// while let Some(delivery) = worker.recv_delivery().await {
+    ///     println!("{} (redelivered: {})", delivery.datum, delivery.redelivered);
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// A member buffers at most 512 items, or fewer if the producer's buffer size is lower. If no
+    /// member is idle, a stalled member's items move to those that read after the producer's stall
+    /// timeout.
+    ///
+    /// # Without a member
+    /// The unread items of the last member wait for a successor. So do new items, if other
+    /// consumers keep the producer online. They wait for 10 s, and for ten more minutes unless they
+    /// hold up `send`, which beside other consumers takes 32 MiB or 500,000 items. The producer
+    /// warns when those minutes begin. A later successor gets an [`Event::Gap`](super::Event::Gap)
+    /// before its first item. If the producer has `with_resume_window`, a lossy policy or an
+    /// undelivered sink, items wait only for the resume window.
+    ///
+    /// # In a drain
+    /// A draining member goes on with items that no other member can take: those of an ended
+    /// producer, and those of its own node while the group has no member elsewhere. It begins one
+    /// only while the drain has twice the time left that any item has taken of it. `recv` returns
+    /// `None` only at the shutdown that follows.
+    ///
+    /// # After the producer has ended
+    /// The members stay connected until all items are delivered. Items still move between them, but
+    /// no new member can join. Items cannot move once the producer's node has stopped, because only
+    /// their member still has them.
     pub fn in_group(mut self, group: impl Into<UniqueId>) -> Self {
         self.options.config.group = Some(group.into());
         self

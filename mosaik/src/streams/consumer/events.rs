@@ -39,6 +39,9 @@ pub enum Event {
     /// The type refuses an item of a producer, or panics while it reads it, or the item has a
     /// variant or a number that this version of the type cannot hold. The item is skipped, in a
     /// share group for all members; the next one follows at once.
+    ///
+    /// If the first 16 items of a channel are all undecodable, the consumer closes the channel,
+    /// unless it converts them from another version of the type.
     Undecodable {
         /// The sender of the item.
         #[debug("{}", producer.fmt_short())]

@@ -81,6 +81,11 @@ use crate::{
 /// }
 /// # }
 /// ```
+///
+/// # Lost items
+/// A consumer logs two losses that its producer cannot see, and counts them in the metric
+/// `mosaik.streams.consumer.items.lost`: the items of an ended producer that it never reads, and
+/// the item that a share group's member has in hand when a drain times out.
 pub struct Consumer<D> {
     core: Arc<ConsumerState>,
     codec: Codec<D>,
@@ -276,6 +281,19 @@ impl<D> Consumer<D> {
 
     /// Subscribes to future events: connections, disconnections and missing items. A listener that
     /// falls 256 events behind gets a lag error from the receiver. It closes when the consumer ends.
+    ///
+    /// ```no_run
+    /// # async fn example(consumer: mosaik::streams::Consumer<u64>) -> anyhow::Result<()> {
+    /// use mosaik::streams::consumer::Event;
+    ///
+    /// let mut events = consumer.events();
+    /// while let Ok(event) = events.recv().await {
+    ///     if let Event::Gap(gap) = event {
+    ///         println!("missed {:?} items of {}", gap.missed, gap.producer);
+    ///     }
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn events(&self) -> broadcast::Receiver<Event> {
         self.core.events.subscribe()
     }

@@ -211,6 +211,17 @@ impl<D, S> Builder<'_, D, S> {
     ///
     /// A predicate sees the connection's current round-trip time. A change in it does not trigger a
     /// new check, so a consumer near a limit is not repeatedly cut and admitted.
+    ///
+    /// If the predicate panics, the consumer is refused. A refused consumer retries at least every
+    /// 30 s.
+    ///
+    /// ```no_run
+    /// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+    /// let indoor = mosaik::tag!("indoor");
+    /// let builder = network.streams().producer::<String>();
+    /// let producer = builder.require(move |peer| peer.tags().contains(&indoor)).build()?;
+    /// # Ok(()) }
+    /// ```
     #[track_caller]
     pub fn require<F>(mut self, predicate: F) -> Self
     where
@@ -268,6 +279,17 @@ impl<D, S> Builder<'_, D, S> {
 
     /// Sets the policy for a consumer that lags by more than
     /// [`with_buffer_size`](Builder::with_buffer_size). Default: the producer waits for it.
+    ///
+    /// For a share group, [`OnLag::Disconnect`] acts like [`OnLag::DropOldest`], because the
+    /// backlog belongs to no single member.
+    ///
+    /// ```no_run
+    /// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+    /// use mosaik::streams::producer::OnLag;
+    ///
+    /// let ticks = network.streams().producer::<u64>().on_lag(OnLag::DropOldest).build()?;
+    /// # Ok(()) }
+    /// ```
     pub fn on_lag(mut self, on_lag: OnLag) -> Self {
         self.options.choices.on_lag = Some(on_lag);
         self
@@ -283,6 +305,16 @@ impl<D, S> Builder<'_, D, S> {
     /// Sets the number of recent items sent to a late consumer, up to 16 MiB. Default 0: it
     /// gets only new items. Only items sent while the producer was online count; see
     /// [`online_when`](Builder::online_when).
+    ///
+    /// A share group gets each item once, so these go only to its first member to connect.
+    ///
+    /// ```no_run
+    /// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+    /// let builder = network.streams().producer::<u64>();
+    /// let price = builder.retain(1).online_when(|consumers| consumers.minimum_of(0)).build()?;
+    /// price.send(100).await?; // also for consumers that come later
+    /// # Ok(()) }
+    /// ```
     pub fn retain(mut self, items: usize) -> Self {
         self.options.choices.retain = Some(items);
         self
@@ -294,6 +326,13 @@ impl<D, S> Builder<'_, D, S> {
     /// A consumer that [prefers](crate::streams::consumer::Builder::prefer) one of them switches to
     /// another with no gap and no duplicate, provided that one [retains](Builder::retain) the
     /// items it still needs. The program must ensure that the items are the same.
+    ///
+    /// ```no_run
+    /// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+    /// let builder = network.streams().producer::<u64>();
+    /// let prices = builder.in_series("prices of today", 0).retain(10_000).build()?;
+    /// # Ok(()) }
+    /// ```
     pub fn in_series(mut self, series: impl Into<UniqueId>, next: u64) -> Self {
         self.options.config.series = Some((series.into(), next.min(LAST_OF_SERIES)));
         self
@@ -306,7 +345,11 @@ impl<D, S> Builder<'_, D, S> {
     /// Meanwhile the consumer does not count as subscribed. Under [`OnLag::Block`] the producer
     /// waits for it when its window is full; if other consumers are connected, only at 32 MiB or
     /// 500,000 items. A share group is kept for as long after its last member has left. Unless this is
-    /// set, a reliable producer keeps it [ten minutes longer](crate::guide::streams#share-groups).
+    /// set, a reliable producer keeps it [longer](crate::streams::consumer::Builder::in_group).
+    ///
+    /// The other consumers pause for about a second at most, in which the producer finds that the
+    /// consumer's node is silent. Outside a share group, nothing is kept for a consumer whose
+    /// handle was dropped, or whose node has left or restarted.
     pub fn with_resume_window(mut self, window: Duration) -> Self {
         self.options.config.resume_window = window;
         self.options.config.successor_window = Duration::ZERO;
@@ -319,7 +362,8 @@ impl<D, S> Builder<'_, D, S> {
     ///
     /// The consumer is then cut with [`TooSlow`](crate::transport::CloseReason::TooSlow), and
     /// resubscribes for new items only. No new consumer of that peer can hold up others until one
-    /// has taken something.
+    /// has taken something. Those consumers may miss items meanwhile, a share group only beyond
+    /// 32 MiB or 500,000 of them.
     ///
     /// Under the other policies, the timeout applies after the last handle is dropped, to a
     /// consumer with items still to be sent.

@@ -116,6 +116,36 @@ thread_local! {
 /// # Ok(())
 /// # }
 /// ```
+///
+/// # Lost items
+/// Under [`OnLag::Block`], the producer counts the items that it gives up in the metric
+/// `mosaik.streams.producer.items.lost`, once for each consumer or share group. It logs each cause
+/// at once, and then at most once a minute.
+///
+/// | `reason` | cause |
+/// | --- | --- |
+/// | `too_slow` | a consumer [stalled](Builder::with_stall_timeout) |
+/// | `disconnected` | a consumer did not [reconnect](Builder::with_resume_window) in time |
+/// | `consumer_restarted` | a consumer's node was killed and started again |
+/// | `not_allowed` | a consumer stopped meeting the producer's requirements |
+/// | `no_member` | a share group's last member had no successor in time |
+/// | `producer_ended` | the producer ended before delivery was confirmed |
+/// | `consumer_left` | a consumer was dropped, shut down or switched producers, with items unread |
+/// | `no_consumer` | the producer was online without any consumer, and retains nothing |
+///
+/// The last two are logged as information, the others as warnings. An item also counts if only its
+/// acknowledgement was lost. Items sent after a consumer or share group was given up are added when
+/// it returns.
+///
+/// # After the last handle
+/// The node disconnects a consumer that then stops reading for 10 minutes, or for the [stall
+/// timeout](Builder::with_stall_timeout) if that is longer. Under a lossy policy, the stall timeout
+/// alone applies until all items have reached the consumer's node.
+///
+/// A shutdown transfers up to 32 MiB of remaining items to each consumer, even one that is not
+/// reading. It stops waiting when all remaining consumers have been silent for the [departure
+/// window](crate::discovery::Config::graceful_departure_window). It waits for at most 3 s in all,
+/// or for that window if it is longer. Items that have not arrived by then are lost.
 pub struct Producer<D> {
     handle: Arc<ProducerOwner>,
     codec: Codec<D>,
@@ -321,6 +351,19 @@ impl<D> Producer<D> {
     /// Sends an item as [`send`](Producer::send) does, but waits at most `limit`: not at all if the
     /// time is zero, for ever if it is `Duration::MAX`. The way out of a cycle of nodes that wait
     /// for each other. Cancel safe as [`send`](Producer::send) is.
+    ///
+    /// ```no_run
+    /// # async fn example(producer: mosaik::streams::Producer<u64>) -> anyhow::Result<()> {
+    /// use std::time::Duration;
+    ///
+    /// use mosaik::streams::producer::SendError;
+    ///
+    /// match producer.send_timeout(7, Duration::from_secs(1)).await {
+    ///     Err(SendError::Full(item) | SendError::Offline(item)) => println!("{item} was not sent"),
+    ///     sent => sent?,
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// Those of [`try_send`](Producer::try_send): after the time, [`SendError::Offline`] or

@@ -25,8 +25,14 @@ pub struct LinkQuality {
     pub jitter: Duration,
     /// The share of packets that is lost and sent again, from 0 to 1. Default 0. From 0.95 on it
     /// counts as 1, which cuts the link in this direction.
+    ///
+    /// A lost packet (1,200 bytes) delays its stream by one round trip plus 25 ms. Each further
+    /// loss of it doubles that wait, up to a second.
     pub loss: f64,
     /// The bandwidth in bytes per second; excess data is queued. Default: unlimited.
+    ///
+    /// The connections on a link get equal shares of it, so heartbeats do not wait for a stream's
+    /// items.
     pub bandwidth: Option<u64>,
 }
 
