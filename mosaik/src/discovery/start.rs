@@ -121,7 +121,11 @@ fn open_local_directory(
     match directory.keep(&shared.local()) {
         Err(error) if error.kind() == io::ErrorKind::Unsupported => return None,
         Err(error) => {
-            tracing::warn!(%error, "cannot use the local directory; check its permissions");
+            tracing::warn!(
+                %error,
+                "cannot use the local directory; check its permissions (mode 0700), choose another \
+                 with `with_local_directory`, or set `with_local(false)`"
+            );
         }
         Ok(()) => {}
     }

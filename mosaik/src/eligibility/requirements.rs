@@ -81,7 +81,11 @@ impl<'a> Requirements<'a> {
 pub(super) fn guarded(name: &str, predicate: impl FnOnce() -> bool) -> bool {
     catch_unwind(AssertUnwindSafe(predicate)).unwrap_or_else(|panic| {
         let panic = panic_text(&*panic);
-        tracing::error!(name, panic, "a predicate on peers panicked; taken as false");
+        tracing::error!(
+            name,
+            panic,
+            "a predicate on peers panicked; taken as false; fix the closure"
+        );
         false
     })
 }

@@ -83,7 +83,12 @@ impl RefusalLog {
     pub(super) fn refuse(&self, caller: &PeerId, reason: &'static str) -> CloseReason {
         if self.logged.lock().insert(reason) {
             let peer = caller.fmt_short();
-            tracing::warn!(%peer, "{} refuses a request of a peer: {reason}", self.function);
+            tracing::warn!(
+                %peer,
+                "{} refuses a request of a peer: {reason}; use the same release of mosaik and the \
+                 same types on both nodes",
+                self.function
+            );
         }
         CloseReason::ProtocolViolation
     }
@@ -405,16 +410,16 @@ impl ServedFunction {
 
     fn log_panic(&self, panic: &(dyn Any + Send)) {
         let panic = confidentially(self.profile.zone.is_some(), || panic_text(panic));
-        tracing::error!(function = %self.name, panic, "a function panicked");
+        tracing::error!(function = %self.name, panic, "a function panicked; fix it");
     }
 
     pub(super) fn log_unread(&self, caller: &PeerId) -> CloseReason {
-        tracing::warn!(function = %self.name, peer = %caller.fmt_short(), "a response is dropped, since too many wait for their callers; make fewer calls at once");
+        tracing::warn!(function = %self.name, peer = %caller.fmt_short(), "a response is dropped, since too many wait for their callers; make fewer calls at once, or stream large responses");
         CloseReason::HandlerFailure
     }
 
     fn log_too_long(&self) -> CloseReason {
-        tracing::error!(function = %self.name, "a response is longer than 64 MiB");
+        tracing::error!(function = %self.name, "a response is longer than 64 MiB; shrink or stream it");
         CloseReason::HandlerFailure
     }
 }

@@ -165,7 +165,7 @@ impl Source {
             AttemptError::Returned(_) => {
                 ("returned", "; a stage refuses an item for good with `Ok(Err(..))`")
             }
-            _ => ("retry", ""),
+            _ => ("retry", "; if that lasts, check the stage's handlers"),
         };
         if self.should_log(kind, WARNING_INTERVAL) {
             let error = match error {
@@ -198,7 +198,12 @@ impl Source {
                 cause => cause,
             };
             let failed = self.meter.failures.total();
-            tracing::error!(item = %item.id(), failed, "pipeline {} has failed an item, which {outcome}: {cause}", self.name);
+            tracing::error!(
+                item = %item.id(), failed,
+                "pipeline {} has failed an item, which {outcome}: {cause}; fix the cause, and \
+                 submit the item again if it is missing",
+                self.name
+            );
         }
     }
 
@@ -264,7 +269,8 @@ async fn log_stalls(source: Weak<Source>) {
         {
             tracing::warn!(
                 window,
-                "pipeline {name} is stalled: its oldest item has waited {} s, now for {waits_for}",
+                "pipeline {name} is stalled: its oldest item has waited {} s, now for {waits_for}; \
+                 start or fix that step, and keep this node running, since only it has the items",
                 oldest_ms / 1000
             );
         }

@@ -143,7 +143,8 @@ fn log_loss(name: &'static str, loss: JsonLoss) {
     match loss {
         JsonLoss::HiddenDigits => tracing::warn!("in a `{name}`, {}", loss.message()),
         _ => tracing::error!(
-            "a state has a value that JSON changes: in a `{name}`, {}",
+            "a state has a value that JSON changes: in a `{name}`, {}; overwrite the value, and \
+             correct the command that computes it",
             loss.message()
         ),
     }

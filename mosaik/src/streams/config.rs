@@ -102,7 +102,9 @@ impl Pauses {
                 let current = &mut self.current;
                 let next = || current.get_or_insert_with(|| factory()).next();
                 let next = catch_unwind(AssertUnwindSafe(next)).unwrap_or_else(|_| {
-                    tracing::error!("a consumer's backoff panicked; pausing for 30 s");
+                    tracing::error!(
+                        "a consumer's backoff panicked; pausing for 30 s; fix the backoff"
+                    );
                     None
                 });
                 next.unwrap_or(LONGEST_PAUSE)

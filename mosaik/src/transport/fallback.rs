@@ -257,5 +257,5 @@ fn record_fallback(transport: &Transport, link: &Link, cause: &str) {
 
     let peer = link.peer().fmt_short();
     let address = link.0.connection.direct_address().map(tracing::field::display);
-    tracing::warn!(%peer, address, cause, "a peer is not reached over TCP, so a lane uses QUIC; open that port for TCP too");
+    tracing::warn!(%peer, address, cause, "a peer is not reached over TCP, so a lane uses QUIC; open that port for TCP too, or drop --tcp-lanes");
 }

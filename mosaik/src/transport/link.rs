@@ -189,7 +189,7 @@ impl Link {
                 let limit = kind.share();
                 tracing::warn!(
                     "the connection to {peer} is at its limit of {limit} {streams}; further ones \
-                     are refused until one ends"
+                     are refused until one ends; spread them over more nodes"
                 );
             }
             return Err(OpenError::NoCapacity);

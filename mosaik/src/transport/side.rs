@@ -356,7 +356,11 @@ impl Link {
             this.slots.fail_waiting();
             if !self.is_closed() {
                 let (peer, cause) = (self.peer().fmt_short(), lane.describe_end());
-                tracing::warn!(%peer, cause, "a TCP lane is lost, and its streams begin again on a new one");
+                tracing::warn!(
+                    %peer, cause,
+                    "a TCP lane is lost, and its streams begin again on a new one; check the \
+                     firewall and the peer's load"
+                );
             }
         }
 

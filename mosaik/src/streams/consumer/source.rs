@@ -240,7 +240,8 @@ impl ItemSource {
             let count = self.undecodable;
             tracing::warn!(
                 stream = %name, producer = %producer.fmt_short(), %error, count,
-                "an item cannot be decoded and is skipped: run the same version of the type at both ends"
+                "an item cannot be decoded and is skipped: run the same version of the type at both ends, \
+                 or check its `Deserialize`"
             );
         }
 

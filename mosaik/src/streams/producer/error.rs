@@ -83,7 +83,7 @@ pub enum BuilderError<D> {
     /// stream id.
     #[error(
         "the stream {} is already produced on this node with the type `{existing}`, not \
-         `{requested}`",
+         `{requested}`; give one of them another stream id",
         .stream_id.fmt_short()
     )]
     TypeMismatch {

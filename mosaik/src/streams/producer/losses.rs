@@ -50,8 +50,14 @@ impl LossCause {
 
     fn text(self) -> &'static str {
         match self {
-            Self::TooSlow => "a consumer stopped reading; see `with_stall_timeout`",
-            Self::Disconnected => "a consumer did not reconnect in time; see `with_resume_window`",
+            Self::TooSlow => {
+                "a consumer stopped reading; see `with_stall_timeout`, and raise it if \
+                consumers pause for longer"
+            }
+            Self::Disconnected => {
+                "a consumer did not reconnect in time; see `with_resume_window`, and raise it if \
+                consumers need longer"
+            }
             Self::ConsumerRestarted => "a consumer's node has restarted",
             Self::ConsumerLeft => "a consumer has left",
             Self::NotAllowed => "a consumer no longer meets the producer's requirements",

@@ -164,7 +164,8 @@ impl<'a> SubscriberSupervisor<'a> {
             let peer = self.link.peer().fmt_short();
             tracing::warn!(
                 "\"{stream}\" waits for a consumer that has read nothing for {LOG_BLOCKED_AFTER:?}, \
-                 on {peer}; sends go on when it reads or leaves"
+                 on {peer}; sends go on when it reads or leaves; find out what its code waits for, \
+                 and drop consumers that are not read"
             );
         }
         self.outlet.set_reading(if is_blocking {

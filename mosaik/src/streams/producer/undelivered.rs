@@ -19,7 +19,10 @@ impl UndeliveredSink {
         Self(Arc::new(move |body| match codec.decode(body) {
             // The application may have dropped the receiver.
             Ok(item) => drop(sink.send(item)),
-            Err(error) => tracing::warn!(%error, "an undelivered item cannot be decoded"),
+            Err(error) => tracing::warn!(
+                %error,
+                "an undelivered item cannot be decoded; make its type read what it writes"
+            ),
         }))
     }
 

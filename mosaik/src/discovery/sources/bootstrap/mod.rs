@@ -144,7 +144,10 @@ fn name_of(node: &Bootstrap) -> String {
 
 fn log_failure(name: &str, error: &ContactError, warns: bool) {
     if warns {
-        tracing::warn!("the bootstrap node {name} is not reached: {error}; retrying");
+        tracing::warn!(
+            "the bootstrap node {name} is not reached: {error}; retrying; check its id, host name, \
+             UDP port, firewall and network name"
+        );
     } else {
         tracing::debug!(name, %error, "a bootstrap node was not reached");
     }

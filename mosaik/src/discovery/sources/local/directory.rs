@@ -107,7 +107,11 @@ impl LocalDirectory {
         } else if kept == RegistrationStatus::Doubled && !self.is_doubled.swap(true, Relaxed) {
             // No warning on the first attempt: a restarted node may overlap with its former
             // process.
-            tracing::warn!(peer = %self.me.fmt_short(), "another process on this machine runs under the same id");
+            tracing::warn!(
+                peer = %self.me.fmt_short(),
+                "another process on this machine runs under the same id; stop it, or give it its \
+                 own key"
+            );
         }
         Ok(kept)
     }

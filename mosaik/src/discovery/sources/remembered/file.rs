@@ -27,7 +27,7 @@ impl PeersFile {
         text::read_file(path).and_then(|text| text.parse()).unwrap_or_else(|error| {
             if error.kind() != io::ErrorKind::NotFound {
                 let path = path.display();
-                tracing::warn!(%error, "the peers of the previous run cannot be read from {path}");
+                tracing::warn!(%error, "the peers of the previous run cannot be read from {path}; check the data directory");
             }
             Self::default()
         })

@@ -92,13 +92,15 @@ impl ConsumerLog {
             ),
             _ if count == 0 => None,
             _ if !is_any_eligible => Some(format!(
-                "{count} in the catalog, and none satisfies this consumer's conditions"
+                "{count} in the catalog, and none satisfies this consumer's conditions; compare \
+                 its `require` and `require_ticket` with the producers' tags and tickets"
             )),
             Some((peer, error)) => {
                 Some(format!("{count} in the catalog, of which {}: {error}", peer.fmt_short()))
             }
             None => Some(format!(
-                "{count} in the catalog, and none has answered: a firewall may be between them"
+                "{count} in the catalog, and none has answered: a firewall may be between them; allow \
+                 UDP through it"
             )),
         };
         self.absence.log(discovery, reason.as_deref());
