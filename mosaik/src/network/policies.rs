@@ -62,20 +62,26 @@ impl Tee {
         if !given.is_empty() && given.iter().all(|document| document.policy() != name) {
             let names = Vec::from_iter(given.iter().map(PolicyDocument::policy));
             tracing::warn!(
-                "no given document of the policy {name:?} exists, only those of {names:?}"
+                "no given document of the policy {name:?} exists, only those of {names:?}; check the \
+                 name in --policy-file"
             );
         }
         let given = given.iter().filter(|document| document.policy() == name);
         let given = given.map(|document| ("given", document.ticket().data.to_vec()));
         let stored = store.iter().filter_map(|store| {
             let token = store.policy_of(&policy.class).inspect_err(|error| {
-                tracing::warn!("the stored document of the policy {name} is ignored: {error}");
+                tracing::warn!(
+                    "the stored document of the policy {name} is ignored: {error}; check the disk"
+                );
             });
             Some(("stored", token.ok()??))
         });
         let valid = given.chain(stored).filter_map(|(source, token)| {
             let warn = |error: &PolicyError| {
-                tracing::warn!("the {source} document of the policy {name} is ignored: {error}");
+                tracing::warn!(
+                    "the {source} document of the policy {name} is ignored: {error}; supply one that a \
+                     release key has signed"
+                );
             };
             policy.verify(&token).inspect_err(warn).ok()
         });
@@ -122,7 +128,11 @@ impl Tee {
                     tracing::info!("the policy {name} is at epoch {}", document.epoch());
                 }
                 while let Err(error) = self.show_policy(&policy) {
-                    tracing::error!(%error, "the document of the policy {name} cannot be shown");
+                    tracing::error!(
+                        %error,
+                        "the document of the policy {name} cannot be shown; if the node's tickets are \
+                         too large, remove some"
+                    );
                     sleep(SHOW_PAUSE).await;
                 }
                 let Ok(()) = adopted.changed().await else { return };
@@ -134,7 +144,11 @@ impl Tee {
                     && let Err(error) =
                         store.store_policy(&policy.class, document.ticket().data).await
                 {
-                    tracing::warn!(%error, "the document of the policy {name} is not stored; after a restart the node needs it from a peer");
+                    tracing::warn!(
+                        %error,
+                        "the document of the policy {name} is not stored; after a restart the node needs \
+                         it from a peer; free space, or repair the disk"
+                    );
                 }
                 let Ok(()) = unstored.changed().await else { return };
             }
@@ -164,7 +178,8 @@ impl Tee {
                 if let Err(error) = policy.verify(&ticket.data) {
                     let peer = record.id().fmt_short();
                     tracing::warn!(
-                        "the document of the policy {} from {peer} is ignored: {error}",
+                        "the document of the policy {} from {peer} is ignored: {error}; check that both \
+                         nodes have the same release keys",
                         policy.name
                     );
                 }

@@ -291,7 +291,8 @@ impl Tee {
                 Err(error) => {
                     pause = backoff.pause();
                     tracing::warn!(
-                        "the node's attested ticket was not renewed: {error}; next attempt in {pause:.0?}"
+                        "the node's attested ticket was not renewed: {error}; next attempt in {pause:.0?}; \
+                         fix the cause before the ticket expires"
                     );
                 }
             }

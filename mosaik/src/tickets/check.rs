@@ -201,7 +201,10 @@ fn validate_catching_panic(
     peer: &PeerEntry,
 ) -> Result<Expiration, InvalidTicket> {
     catch_unwind(AssertUnwindSafe(|| validator.validate(ticket, peer))).unwrap_or_else(|_| {
-        tracing::error!(validator = %validator.name(), "a validator panicked; taken as a refusal");
+        tracing::error!(
+            validator = %validator.name(),
+            "a validator panicked; taken as a refusal; fix its `validate`"
+        );
         Err(InvalidTicket)
     })
 }

@@ -229,12 +229,16 @@ impl KeyList {
 
             let kid = &jwk["kid"];
             tracing::warn!(
-                "the JWK set{location} is used without key {number} (kid {kid}): {cause}"
+                "the JWK set{location} is used without key {number} (kid {kid}): {cause}; \
+                 repair or remove that key"
             );
         }
 
         if list.usable.is_empty() {
-            tracing::warn!("the JWK set{location} has no usable key, and admits nobody");
+            tracing::warn!(
+                "the JWK set{location} has no usable key, and admits nobody; add a key, unless \
+                 you meant to revoke all"
+            );
         }
         Ok(list)
     }

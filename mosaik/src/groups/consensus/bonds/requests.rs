@@ -163,7 +163,13 @@ fn log_failure(group: &BondGroup, bond: &BondHandle, error: &BondServeError) {
         ))
     ) {
         bond.state().violation.call_once(|| {
-            tracing::warn!(%group, peer = %peer.fmt_short(), %error, "a member has sent a malformed or oversized request");
+            tracing::warn!(
+                %group,
+                peer = %peer.fmt_short(),
+                %error,
+                "a member has sent a malformed or oversized request; run the same release of \
+                 mosaik and the same types on both nodes"
+            );
         });
     } else {
         tracing::debug!(%group, peer = %peer.fmt_short(), %error, "a member's request gets no response");

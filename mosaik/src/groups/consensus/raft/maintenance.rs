@@ -261,7 +261,11 @@ impl MaintenanceTask {
         let snapshot = match encoded {
             Some(Ok(snapshot)) => snapshot,
             Some(Err(error)) => {
-                tracing::error!(%error, "cannot snapshot a group's state; its log keeps growing");
+                tracing::error!(
+                    %error,
+                    "cannot snapshot a group's state; its log keeps growing; fix the value that \
+                     cannot be encoded or read back"
+                );
                 return None;
             }
             None => return None,
@@ -281,7 +285,11 @@ impl MaintenanceTask {
         let last = snapshot.meta.last_log_id?;
         if let Err(error) = self.log.save_snapshot(&snapshot, provenance).await {
             if !self.tasks.token().is_cancelled() {
-                tracing::error!(%error, "cannot snapshot a group's state; its log keeps growing");
+                tracing::error!(
+                    %error,
+                    "cannot snapshot a group's state; its log keeps growing; free space, or \
+                     repair the disk"
+                );
             }
             return None;
         }

@@ -192,7 +192,7 @@ impl Endorsements {
             let advice = "it is damaged and may hold a revocation, so replace or remove it";
             return Err(io::Error::new(io::ErrorKind::InvalidData, format!("{advice}; {cause}")));
         }
-        tracing::warn!("{} is skipped: {cause}", path.display());
+        tracing::warn!("{} is skipped: {cause}; remove or replace the file", path.display());
         Ok(())
     }
 
