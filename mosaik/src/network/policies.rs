@@ -41,6 +41,15 @@ impl Tee {
     /// the documents that one of these release keys has signed. Shared secrets among the keys are ignored.
     ///
     /// The node looks for documents from now on. A second call with the name keeps the keys of the first.
+    ///
+    /// ```no_run
+    /// # fn example(network: mosaik::Network, release_key: mosaik::tickets::VerifyingKey) {
+    /// use mosaik::tickets::TrustZone;
+    ///
+    /// let images = network.tee().governed("auction.images", [release_key]);
+    /// network.zones().define(TrustZone::new("bids").require(images));
+    /// # }
+    /// ```
     pub fn governed(
         &self,
         name: &str,

@@ -31,7 +31,7 @@ impl NetworkTdxExt for Network {
 }
 
 /// Issues quotes and tickets of a trust domain. All but [`available`](Self::available) block for as long as the
-/// hardware takes, up to some seconds.
+/// hardware takes, up to some seconds. They have no timeout, since a call into the kernel cannot be cancelled.
 #[derive(Clone, Copy, derive_more::Debug)]
 #[debug("NetworkTdxOps {{ .. }}")]
 pub struct NetworkTdxOps<'n>(&'n Tee);

@@ -62,6 +62,11 @@ pub enum TeeError {
 /// # Ok(())
 /// # }
 /// ```
+///
+/// # What the processor signs
+/// The evidence includes a 64-byte BLAKE3 hash, with the key-derivation context
+/// `mosaik 2026-12 tee report data v1`. The hash covers the platform, a hash identifying the network, the
+/// peer's id, the ticket's issue and expiry dates, and a digest of the node's start time.
 #[derive(Clone, derive_more::Debug)]
 #[debug("Tee {{ lifetime: {lifetime:?}, .. }}")]
 pub struct Tee {
@@ -175,8 +180,9 @@ impl Tee {
     }
 
     /// Issues a ticket and shows it to peers. The node renews it after two thirds of its lifetime and when the
-    /// endorsements change, until the program removes or replaces it. The previous ticket stays for two minutes
-    /// after each renewal, or for a third of the lifetime if that is shorter. Cancel safe.
+    /// endorsements change, until the program removes or replaces it. For peers whose clocks are behind, the
+    /// previous ticket stays for two minutes after each renewal, or for a third of the lifetime if that is
+    /// shorter. Cancel safe.
     ///
     /// # Errors
     /// [`TeeError::Evidence`] if the machine makes no evidence within 90 s; [`TeeError::Announcement`] if the

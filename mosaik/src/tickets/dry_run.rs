@@ -14,6 +14,14 @@ use crate::{discovery::PeerEntry, id::UniqueId};
 /// As the first validator of `admit_clients`, it admits nobody without the key. A trust zone has the same
 /// ids with it as with the validator itself, and enforces a requirement unless all its alternatives are dry
 /// runs.
+///
+/// ```no_run
+/// # fn example(network: mosaik::Network, key: mosaik::tickets::SharedKey) -> anyhow::Result<()> {
+/// use mosaik::tickets::DryRun;
+///
+/// let producer = network.streams().producer::<String>().require_ticket(DryRun(key)).build()?;
+/// # Ok(()) }
+/// ```
 #[derive(Clone, derive_more::Debug)]
 pub struct DryRun<V>(#[debug(skip)] pub V);
 

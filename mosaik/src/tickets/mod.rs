@@ -3,7 +3,32 @@
 //! A node presents [`Ticket`]s alongside its record. A producer, a consumer or a whole node built
 //! with `require_ticket(validator)` admits only peers with a ticket that passes; with several
 //! validators, a peer must pass all. The [guide](crate::guide::tickets) explains when tickets are
-//! checked, and how to write a [`TicketValidator`].
+//! checked. To check your own kind of credential, implement [`TicketValidator`].
+//!
+//! # How tickets spread
+//!
+//! A node's record lists only the hashes of its tickets, and peers receive the tickets separately. A
+//! node's tickets may total at most 64 KiB, including 64 bytes of overhead per ticket.
+//!
+//! A node may learn that a peer has a new ticket before the ticket itself arrives:
+//!
+//! - A consumer whose ticket is still in transit is refused with `TicketsPending`. It reconnects once
+//!   the ticket arrives.
+//! - While a renewed ticket is in transit, the old ticket grants access for one more minute, unless
+//!   it expires sooner.
+//! - A predicate such as `require(|peer| peer.has_valid_ticket(..))` runs again whenever a ticket
+//!   arrives. A peer that has passed the predicate stays admitted for up to 10 s while its renewed
+//!   ticket is in transit.
+//!
+//! # A second handle
+//!
+//! The handles of one stream, group or collection share the node's producer or member. Opening a
+//! second one [fails](crate::guide::tickets#declarations-and-builders) if the first lacks one of its
+//! requirements.
+//!
+//! - A constructor that returns no `Result` logs that error, and its handle's sends or writes fail.
+//! - Predicates are compared by their place in the code, not by the values that they capture.
+//! - A second handle without `clients` shares a member that admits them.
 
 #[cfg(feature = "jwt")]
 mod cache;

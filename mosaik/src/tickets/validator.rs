@@ -20,7 +20,7 @@ pub struct InvalidTicket;
 ///
 /// A peer passes if any of its tickets of that class does, until the latest of their expirations.
 /// Implementations must be fast and must not block: they are called whenever a peer's record
-/// changes, and again when their result expires.
+/// changes, when their result expires, and once a minute.
 ///
 /// ```
 /// use mosaik::{
@@ -67,8 +67,11 @@ pub trait TicketValidator: Send + Sync + 'static {
 
     /// Validates one ticket of this class, presented by `peer`, and returns its expiration.
     ///
-    /// During the call, [`Expiration`] uses the validating node's clock. A panic counts as a
-    /// refusal.
+    /// Any peer can copy a ticket. So the ticket must name its holder, and this method must compare
+    /// that name with `peer.id()`.
+    ///
+    /// During the call, [`Expiration`] uses the validating node's clock. Prefer its `is_expired` to
+    /// the system clock, since it also follows the clock of a simulation. A panic counts as a refusal.
     ///
     /// # Errors
     /// [`InvalidTicket`] if it does not pass. For an expired ticket, returning its past expiration
@@ -119,6 +122,15 @@ pub trait TicketValidator: Send + Sync + 'static {
 
     /// Wraps the validator so that its signature derives from `name`. Validators with the same name
     /// count as equivalent, so keys can be rotated one node at a time.
+    ///
+    /// ```no_run
+    /// # fn example(network: mosaik::Network) -> anyhow::Result<()> {
+    /// use mosaik::tickets::{SharedKey, TicketValidator, TrustZone};
+    ///
+    /// let key = SharedKey::from_file("/etc/billing/key")?.named("prod");
+    /// network.zones().define(TrustZone::new("billing").require(key));
+    /// # Ok(()) }
+    /// ```
     fn named(self, name: impl Into<String>) -> Named<Self>
     where
         Self: Sized,

@@ -31,6 +31,9 @@ use crate::{
 /// that are in a zone deal only with peers that pass, and only with those whose zone has the same name and
 /// requires the same: both sides check both sides. A zone that requires nothing admits no peer.
 ///
+/// The zone is part of the id of everything in it. A stream's constant `STREAM_ID` is computed without the
+/// zone, so get the id from `Producer::stream_id`.
+///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> anyhow::Result<()> {
@@ -98,6 +101,13 @@ impl TrustZone {
 
     /// Lets a peer that passes this validator [operate](crate::guide::confidential#operators) the zone's
     /// groups, without access to their values. Each call admits further operators. The zone's ids stay.
+    ///
+    /// ```no_run
+    /// # use mosaik::tickets::{SharedKey, TrustZone};
+    /// # fn example(network: mosaik::Network, members: SharedKey, on_call: SharedKey) {
+    /// network.zones().define(TrustZone::new("bids").require(members).operators(on_call));
+    /// # }
+    /// ```
     #[must_use]
     pub fn operators(mut self, validator: impl TicketValidator) -> Self {
         self.operators.push(required(validator));
@@ -306,6 +316,14 @@ struct ZoneTable {
 impl Zones {
     /// Defines a zone for everything that is built with its name from now on. It replaces an
     /// earlier zone of that name, with a warning if that is in use: what was built keeps its policy.
+    ///
+    /// ```no_run
+    /// # use mosaik::tickets::{SharedKey, TrustZone};
+    /// # fn example(network: mosaik::Network, key: SharedKey) -> anyhow::Result<()> {
+    /// network.zones().define(TrustZone::new("billing").require(key));
+    /// let invoices = network.streams().producer::<String>().zone("billing").build()?;
+    /// # Ok(()) }
+    /// ```
     pub fn define(&self, zone: TrustZone) {
         let label = zone.label();
         let mut table = self.0.lock();

@@ -14,7 +14,7 @@ use crate::{
 /// Issues tickets for a [`Jwt`] validator. One builder can serve any number of peers.
 ///
 /// By default a ticket has the claims `sub` (the peer's id) and `iat`. Set an expiration: without
-/// one, only validators with [`Jwt::allow_non_expiring`] accept it.
+/// one, only validators with [`Jwt::allow_non_expiring`] accept it. [`Jwt`] has an example.
 #[derive(Clone, Debug)]
 pub struct JwtTicketBuilder {
     key: SigningKey,

@@ -37,6 +37,16 @@ const CHECKS_PER_WARNING: u64 = 30;
 /// A set [from a file](JwkSet::from_file) follows it, so that keys can be changed without a restart: put
 /// the new one in, then issue tickets by it, then take the old one out. Access that a key gave ends
 /// within a minute of its removal. Clones share the keys.
+///
+/// ```no_run
+/// # fn example(network: mosaik::Network) -> anyhow::Result<()> {
+/// use mosaik::tickets::{JwkSet, Jwt};
+///
+/// let keys = JwkSet::from_file("/etc/shop/jwks.json")?;
+/// let staff = Jwt::with_key_set(keys).allow_issuer("office").allow_audience("shop");
+/// let producer = network.streams().producer::<String>().require_ticket(staff).build()?;
+/// # Ok(()) }
+/// ```
 #[derive(Clone)]
 pub struct JwkSet(Arc<JwkSetState>);
 

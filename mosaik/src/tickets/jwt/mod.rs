@@ -43,7 +43,16 @@ const SPEC_CLAIMS: [&str; 5] = ["iss", "sub", "aud", "exp", "nbf"];
 /// Passes peers that show a JSON Web Token (RFC 7519) which one of its keys has signed.
 ///
 /// A token is valid for the peer named in its `sub` claim until its `exp` claim, so a copy is
-/// useless to other peers. Further checks are opt-in.
+/// useless to other peers. Further checks are opt-in. A token over 8 KiB is refused.
+///
+/// | algorithm | key |
+/// | --- | --- |
+/// | HS256, HS384, HS512 | [`Hs256`], [`Hs384`] and [`Hs512`] each sign and verify tokens. |
+/// | ES256, ES384, `EdDSA` (also named Ed25519) | [`Es256`], [`Es384`] and [`EdDsa`] verify tokens. The matching type, such as [`Es256SigningKey`], signs them. |
+/// | RS256 to RS512, PS256 to PS512 | [`VerifyingKey::from_pem`] and [`SigningKey::from_pem`] load RSA keys of 2,048 to 8,192 bits. |
+///
+/// Each key works with only one algorithm, whatever a token's header says. Key files may be UTF-8,
+/// or UTF-16 with a byte order mark.
 ///
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]

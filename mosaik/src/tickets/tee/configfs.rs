@@ -62,6 +62,14 @@ impl ReportFiles for KernelFiles {
 }
 
 /// Evidence by the kernel's configfs-tsm interface (Linux 6.7 and later).
+///
+/// On older kernels, enable the feature `tdx-attest` to get TDX evidence from Intel's `libtdx_attest`.
+/// Building with this feature needs that C library and libclang.
+///
+/// # Running without root
+/// Set `AmbientCapabilities=CAP_DAC_OVERRIDE` in the systemd unit, but beware that this capability bypasses
+/// every file's permissions. Running `chown` or `chmod` on `/sys/kernel/config/tsm/report` is not enough,
+/// because the kernel keeps creating root-only files there. This advice is untested.
 #[derive(Clone, derive_more::Debug)]
 pub struct ConfigFs {
     root: PathBuf,

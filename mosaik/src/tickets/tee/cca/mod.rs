@@ -100,6 +100,8 @@ impl Cca {
     /// Requires that peers run what this machine runs. It admits no peer before
     /// [`accept_platform`](Self::accept_platform).
     ///
+    /// It blocks without a timeout. It measures the real machine, even if the node simulates its evidence.
+    ///
     /// # Errors
     /// [`EvidenceError`] if this machine makes no token.
     pub fn from_local() -> Result<Self, EvidenceError> {

@@ -42,6 +42,8 @@ const MAX_BYTES: u64 = 1024 * 1024;
 /// A validator verifies evidence offline, from these and from those that a ticket carries. A node's own
 /// ticket carries the ones about its processor. Clones share their content.
 ///
+/// A validator caches an acceptance until the endorsements change or expire, and a refusal for a minute.
+///
 /// ```no_run
 /// use mosaik::tee::Endorsements;
 ///
@@ -49,6 +51,12 @@ const MAX_BYTES: u64 = 1024 * 1024;
 /// endorsements.add(&std::fs::read("collateral.json")?)?;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
+///
+/// # Damaged endorsements
+/// [`add`](Self::add) and [`refresh`](Self::refresh) refuse collateral whose signatures do not match the
+/// certificates in it, and keep the earlier one. The next `refresh` downloads it again. A damaged VCEK or
+/// revocation list is noticed at its first use, and the next `refresh` replaces it. A wrongly signed revocation
+/// list is ignored, with a warning.
 #[derive(Clone, derive_more::Debug, Default)]
 pub struct Endorsements {
     folder: Option<Arc<Path>>,

@@ -113,6 +113,8 @@ impl Snp {
     /// so that any customer's image passes, and a warning is logged; see the
     /// [platforms](crate::guide::attested#platforms).
     ///
+    /// It blocks without a timeout. It measures the real machine, even if the node simulates its evidence.
+    ///
     /// # Errors
     /// [`EvidenceError`] if this machine makes no report.
     pub fn from_local() -> Result<Self, EvidenceError> {

@@ -131,6 +131,8 @@ impl Tdx {
     /// Requires all measurements of this machine. In a cloud, they also depend on its firmware and on the
     /// machine's shape; see the [platforms](crate::guide::attested#platforms).
     ///
+    /// It blocks without a timeout. It measures the real machine, even if the node simulates its evidence.
+    ///
     /// # Errors
     /// [`NetworkTdxError`] if this machine makes no quote.
     pub fn from_local() -> Result<Self, NetworkTdxError> {
