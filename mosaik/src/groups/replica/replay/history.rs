@@ -25,11 +25,14 @@ use crate::{
 };
 
 /// The most sessions with a mark. Beyond it, a new session displaces the least recently used ones.
+/// A half that has more during a split cannot be replayed whole, and so wins the contest; see
+/// `ContestScore::outlasts`. `DropReason::NotKept` says when calls are dropped nonetheless.
 pub(super) const MAX_SESSION_MARKS: usize = 512;
 /// The most marks after a replay, which must not displace those that it relies on. A summary of so many
 /// fits into one message.
 pub(super) const MAX_MERGED_MARKS: usize = 1280;
-/// The journal of a group that has not reformed holds `replay_limit` divided by this.
+/// The journal of a group that has not reformed holds `replay_limit` divided by this. Each call counts
+/// about 30 bytes beside its commands and responses.
 const USUAL_SHARE: usize = 32;
 /// The time after a reforming for which a full journal keeps its size. Each snapshot copies it.
 const FULL_JOURNAL_US: u64 = 3_600_000_000;

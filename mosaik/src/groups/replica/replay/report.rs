@@ -71,8 +71,30 @@ impl ReplayReport {
 /// A replayed command whose response differs from the one that its caller got.
 ///
 /// A response has the return type of the method for a `#[group_state]`, and the type
-/// [`Response`](crate::groups::StateMachine::Response) for any other state machine. The
-/// [guide](crate::guide::quorums#collections) lists the types for collections.
+/// [`Response`](crate::groups::StateMachine::Response) for any other state machine.
+///
+/// ```no_run
+/// # fn example(change: &mosaik::groups::ChangedCommand) -> anyhow::Result<()> {
+/// if change.method == "book" {
+///     let (before, after): (Option<u8>, Option<u8>) = (change.before()?, change.after()?);
+///     println!("a guest had seat {before:?}, and has {after:?}");
+/// }
+/// # Ok(()) }
+/// ```
+///
+/// The [writes of a collection](crate::guide::quorums#collections) have these responses. Replaced and
+/// removed values are listed only for methods ending in `_and_get`.
+///
+/// | write | response |
+/// |---|---|
+/// | `insert`, `write`, `push`, `swap` | the replaced value, for a map or `Cell` |
+/// | removal by key | the removed value |
+/// | pop, removal by index | the removed element |
+/// | compare-exchange, write of a `Once`, transaction, `execute_many` | whether it succeeded (`bool`) |
+/// | `clear` (except of a `Cell`), `truncate`, `remove_range` | the number removed (`u64`) |
+/// | `push` of a job | the id (`u64`) |
+/// | `take` of a job | `Option<(id, attempt, job)>` |
+/// | `done` of a job | a `u8`: 1 if the job was removed, 2 if it was already gone |
 #[derive(Clone, derive_more::Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangedCommand {
     /// The node that submitted the command.
@@ -147,6 +169,11 @@ pub enum DropReason {
     /// They were no longer kept, because of
     /// [`replay_limit`](crate::groups::ConsensusConfig::replay_limit) or a migration, or they stand for a
     /// restored backup. Their effects are lost.
+    ///
+    /// A call is also skipped if the winning side cannot tell whether it has applied it. Each side
+    /// remembers the last 512 processes that sent it commands, and those of the commands that it keeps.
+    /// With more processes, the winner cannot tell if the loser had more too, if it has not kept all its
+    /// commands since the split, or if its leader has started since.
     NotKept,
     /// Like `NotKept`, but [`rebuild`](crate::groups::StateMachine::rebuild) has carried the resulting
     /// state over.
