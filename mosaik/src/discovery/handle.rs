@@ -157,6 +157,9 @@ impl Discovery {
 
     /// Adds a signed record to this node's catalog without an event. Returns true if it belongs to
     /// this network and is new, or newer than the known one.
+    ///
+    /// An edited copy of [`me`](Self::me) becomes this node's record, and is announced, unless the record
+    /// has changed since the copy was taken. [`add_tags`](Self::add_tags) and its like cannot miss so.
     pub fn feed(&self, entry: SignedPeerEntry) -> bool {
         self.shared().feed(entry)
     }
@@ -571,7 +574,7 @@ impl Discovery {
 
     fn warn(&self, edited: Result<(), Error>) {
         if let Err(error) = edited {
-            tracing::warn!(%error, "the entry of this node was not changed");
+            tracing::warn!(%error, "{}", super::shared::NOT_CHANGED);
         }
     }
 

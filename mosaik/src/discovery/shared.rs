@@ -44,6 +44,10 @@ use crate::{
     util::sync::Mutex,
 };
 
+/// The warning of an edit that the node's own record refuses.
+pub(super) const NOT_CHANGED: &str = "the entry of this node was not changed; if it is too large, remove tags, \
+    streams, functions or groups";
+
 /// An event that the worker must handle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Notice {
@@ -323,14 +327,35 @@ impl DiscoveryState {
             return self.counted::<()>(Err(Refusal::Foreign)).is_ok();
         }
 
-        let now = self.now();
         let version = entry.update_version();
         let peer = *entry.id();
+        let own = self.read(|state| state.local().update_version());
+        if peer == self.me() && version.start() == own.start() {
+            return version > own && self.adopt_own(&entry);
+        }
+
+        let now = self.now();
         let (before, merged) = self.change_and(EventMode::Silent, |state, effects| {
             let before = state.record(&peer).map(|known| known.update_version());
             (before, state.merge(PeerUpdate::Entry(entry), now, effects))
         });
         self.counted(merged).is_ok() && before != Some(version)
+    }
+
+    /// Makes a record that the program has derived from the node's own the next version of that. A merge
+    /// would take it for the record of another node with the same key, and stop this one.
+    fn adopt_own(&self, edited: &PeerEntry) -> bool {
+        let mut is_newer = false;
+        let signed = self.edit(|own| {
+            // Checked again under the lock: it would undo an edit that has come between.
+            is_newer = edited.update_version() > own.update_version();
+            if is_newer { own.with_content_of(edited) } else { own }
+        });
+
+        if let Err(error) = &signed {
+            tracing::warn!(%error, "{NOT_CHANGED}");
+        }
+        is_newer && signed.is_ok()
     }
 
     /// Verifies and merges an update from a sync or from gossip.

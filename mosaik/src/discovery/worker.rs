@@ -356,7 +356,7 @@ impl Worker {
             entry.update_address(address).unwrap_or(unchanged)
         });
         if let Err(error) = edited {
-            tracing::warn!(%error, "the new address of this node is not announced");
+            tracing::warn!(%error, "the new address of this node is not announced; if its record is too large, remove tags, streams, functions or groups");
         }
 
         self.chooser.on_address_change();

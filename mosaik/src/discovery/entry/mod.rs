@@ -315,6 +315,17 @@ impl PeerEntry {
         self
     }
 
+    /// Takes the signed content of another record of the same run.
+    pub(in crate::discovery) fn with_content_of(mut self, other: &Self) -> Self {
+        let content = Arc::make_mut(&mut self.0);
+        content.body = other.0.body.clone();
+
+        // A record that was deserialized has no bodies of tickets.
+        let known = std::mem::take(&mut content.tickets).into_values();
+        self.attach_tickets(other.tickets().values().cloned().chain(known));
+        self
+    }
+
     /// Returns the tag derived from the network id.
     pub(crate) fn network_tag(&self) -> &Tag {
         &self.0.body.network

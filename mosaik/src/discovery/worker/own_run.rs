@@ -9,7 +9,7 @@ use crate::{
     discovery::{
         error::Error,
         incarnation::{Incarnation, RunConflictAction},
-        shared::DiscoveryState,
+        shared::{DiscoveryState, NOT_CHANGED},
         skew::ClockSkew,
         version::{PeerEntryVersion, span_micros},
     },
@@ -42,14 +42,14 @@ impl OwnRun {
                     "a previous run of this node has a later start date; redating this run"
                 );
                 if let Err(error) = renew(&self.shared, start) {
-                    tracing::warn!(%error, "the entry of this node was not changed");
+                    tracing::warn!(%error, "{NOT_CHANGED}");
                 }
                 self.transport.renew(start);
                 true
             }
             RunConflictAction::Stop => {
                 tracing::error!(
-                    "another node with this node's key has started later: this one stops"
+                    "another node with this node's key has started later: this one stops; if it is still needed, restart it with a key and data directory of its own"
                 );
                 self.shared.superseded().cancel();
                 false
@@ -85,7 +85,7 @@ impl OwnRun {
         match set_back(&self.shared) {
             Ok(start) if start != self.transport.start() => self.transport.renew(start),
             Ok(_) => {}
-            Err(error) => tracing::warn!(%error, "the entry of this node was not changed"),
+            Err(error) => tracing::warn!(%error, "{NOT_CHANGED}"),
         }
     }
 }
