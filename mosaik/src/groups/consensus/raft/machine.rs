@@ -23,6 +23,7 @@ use tokio::{
 use super::{
     limits::RaftLimits,
     log::{RaftLog, content_len},
+    log_filter::unfiltered,
     replicated::{ReplicatedState, StateError},
     runtime::Runtime,
     snapshot::{
@@ -174,7 +175,7 @@ impl Machine {
     async fn apply_item(&mut self, id: EntryId, item: &LogPayload) -> io::Result<()> {
         let term = term_of(&id);
         let replicated = self.replicated.as_mut().ok_or_else(state_is_gone)?;
-        let apply = AssertUnwindSafe(|| replicated.apply(term, item));
+        let apply = AssertUnwindSafe(|| unfiltered(|| replicated.apply(term, item)));
         match self.outlets.calls.count(|| catch_unwind(apply)) {
             Ok(Step::Done) => Ok(()),
             Ok(Step::Rebuild(panicked)) => self.rebuild(panicked, id).await,

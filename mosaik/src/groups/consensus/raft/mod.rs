@@ -25,6 +25,7 @@ mod freshness;
 pub(crate) mod fuzzing;
 mod limits;
 mod log;
+mod log_filter;
 mod machine;
 mod maintenance;
 mod membership;

@@ -6,7 +6,9 @@ use openraft::{AsyncRuntime, Instant, OptionalSend};
 use openraft_rt_tokio::{TokioInstant, TokioMutex, TokioOneshot, TokioRuntime, TokioWatch};
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
-use super::{channel::BoxedChannel, limits::SYNC_LIMIT, shutdown::LogSilencer};
+use super::{
+    channel::BoxedChannel, limits::SYNC_LIMIT, log_filter::filtered, shutdown::LogSilencer,
+};
 use crate::system::panics::{confidential_future, is_confidential};
 
 /// The time that openraft sleeps to batch its notifications of stored entries.
@@ -59,7 +61,7 @@ pub(super) struct Runtime(TokioRuntime);
 impl Runtime {
     /// Runs `future` with a seed. `silence` applies to the tasks that it spawns.
     pub(super) async fn seeded<F: Future>(seed: u64, silence: LogSilencer, future: F) -> F::Output {
-        TASK.scope(Task::new(seed, silence), future).await
+        TASK.scope(Task::new(seed, silence), filtered(Box::pin(future))).await
     }
 
     pub(super) fn record_receipt(has_waited: bool) {
@@ -107,7 +109,7 @@ impl AsyncRuntime for Runtime {
         let task = Task::new(next_seed(), silence.clone());
         // Boxed for the reasons given at `Tasks`. The group's task starts the node, and so passes its zone on.
         let future = confidential_future(is_confidential(), Box::pin(future));
-        TokioRuntime::spawn(TASK.scope(task, silence.over(future)))
+        TokioRuntime::spawn(TASK.scope(task, silence.over(filtered(future))))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::{Dispatch, dispatcher};
 
-use super::{errors::Stopped, node::Raft};
+use super::{errors::Stopped, log_filter::filtered, node::Raft};
 use crate::util::sync::RwLock;
 
 /// The longest wait for openraft's core, which stops between two messages.
@@ -38,10 +38,8 @@ impl RaftShutdown {
     }
 
     /// Runs a call into openraft, and cancels it on shutdown. Calls must not nest.
-    pub(super) async fn call<F: Future>(
-        &self,
-        mut call: Pin<&mut F>,
-    ) -> Result<F::Output, Stopped> {
+    pub(super) async fn call<F: Future>(&self, call: Pin<&mut F>) -> Result<F::Output, Stopped> {
+        let mut call = pin!(filtered(call));
         let mut ended = pin!(self.token.cancelled());
         poll_fn(|cx| {
             let _calling = self.calling.read();
@@ -64,7 +62,7 @@ impl RaftShutdown {
         // Waits for polls that began before the cancellation.
         drop(self.calling.write());
         self.silence.begin();
-        timeout(SHUTDOWN, raft.shutdown()).await.ok();
+        timeout(SHUTDOWN, filtered(raft.shutdown())).await.ok();
     }
 }
 
