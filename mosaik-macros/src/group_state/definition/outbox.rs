@@ -16,7 +16,8 @@ use crate::{
 };
 
 const KEEP: &str = "keep = \"64 MiB\"";
-const KEYS: &[Key] = &[Key::exprs("keep", KEEP)];
+const UNTIL_DONE: &str = "until_done = \"archive\"";
+const KEYS: &[Key] = &[Key::exprs("keep", KEEP), Key::exprs("until_done", UNTIL_DONE)];
 
 pub(super) struct OutboxField {
     pub(super) ident: Ident,
@@ -101,7 +102,8 @@ pub(super) fn take(
 fn is_ours(attr: &Attribute, ty: &Type) -> bool {
     let mentions = |tokens: TokenStream, word| tokens.to_string().contains(word);
     attr.path().is_ident("outbox")
-        && (mentions(ty.to_token_stream(), "Outbox") || mentions(attr.to_token_stream(), "keep"))
+        && (mentions(ty.to_token_stream(), "Outbox")
+            || ["keep", "until_done"].iter().any(|key| mentions(attr.to_token_stream(), key)))
 }
 
 fn serde_texts(field: &Field, key: &str) -> impl Iterator<Item = String> {
@@ -129,10 +131,12 @@ pub(crate) fn limits(
     };
 
     let spec = Spec { attribute, intent: false, keys: KEYS };
-    Options::read(tokens, &spec, errors)
-        .exprs("keep")
-        .filter_map(|expr| limit(expr, errors))
-        .collect()
+    let options = Options::read(tokens, &spec, errors);
+    let mut limits = Vec::from_iter(options.exprs("keep").filter_map(|expr| limit(expr, errors)));
+
+    // Not only a literal, so that a constant can name the subscriber everywhere.
+    limits.extend(options.exprs("until_done").map(|name| quote!(UntilDone(#name))));
+    limits
 }
 
 pub(crate) fn limit(expr: &Expr, errors: &mut Errors) -> Option<TokenStream> {

@@ -170,6 +170,29 @@ impl<T: Clone> Outbox<T> {
         })
     }
 
+    /// Returns true if fewer than `capacity` items wait for this named subscriber. An outbox with
+    /// [`until_done`](Keep::UntilDone) grows while its subscriber is away, so let a command refuse its work
+    /// without room. All members get the same result, since cursors are part of the state.
+    ///
+    /// ```
+    /// let mut sales = mosaik::groups::Outbox::default();
+    /// assert!(sales.has_room("archive", 1));
+    /// sales.push("lot 7");
+    /// assert!(!sales.has_room("archive", 1));
+    /// ```
+    #[must_use]
+    pub fn has_room(&self, subscriber: &str, capacity: usize) -> bool {
+        self.len() - self.count_done(subscriber) < capacity
+    }
+
+    /// Returns the number of kept items before the first that a subscriber has not marked done. Its cursor
+    /// passes an item that it could not decode, which it is to get again.
+    pub(crate) fn count_done(&self, subscriber: &str) -> usize {
+        let passed = self.cursor(subscriber).map_or(0, |done| self.count_until(done));
+        let skipped = self.skipped_by(subscriber).first().map(|first| self.count_until(*first));
+        skipped.map_or(passed, |count| passed.min(count.saturating_sub(1)))
+    }
+
     /// Converts the items, and keeps their offsets and the subscribers' cursors. A migration must use it:
     /// a new outbox would begin again.
     #[must_use]
@@ -330,6 +353,13 @@ pub enum Keep {
     Items(u64),
     /// Their age.
     Age(Duration),
+    /// Each item stays until the subscriber of this name has marked it [done](crate::groups::Delivery::done),
+    /// whatever the other limits say. Without others, it is trimmed right then. The attributes spell this
+    /// `until_done = "name"`.
+    ///
+    /// The name counts before its first subscription, and after its cursor was removed. To give items up, move
+    /// the cursor. An item that the subscriber could not decode holds back all later ones too.
+    UntilDone(&'static str),
 }
 
 #[cfg(test)]

@@ -278,6 +278,12 @@ impl<T: Value> TopicState<T> {
         self.outbox.lags()
     }
 
+    /// See [`Outbox::has_room`].
+    #[must_use]
+    pub fn has_room(&self, subscriber: &str, capacity: usize) -> bool {
+        self.outbox.has_room(subscriber, capacity)
+    }
+
     /// Converts each item for a [migration](crate::guide::upgrading), and keeps the offsets and the
     /// subscribers' cursors.
     ///

@@ -27,7 +27,12 @@ const INTERVAL: Duration = Duration::from_millis(50);
 /// Decides which items exceed the limits.
 #[derive(Debug)]
 pub(super) struct OutboxRetention {
+    /// The limits on size, number and age, or else the default.
     limits: Vec<Keep>,
+    /// The subscribers that must be done with an item before it is trimmed.
+    awaited: Vec<&'static str>,
+    /// False if items are kept only for those. The default limit then only leads to a warning.
+    keeps_done_items: bool,
     /// The sizes of consecutive items from the first that is kept, and their sum.
     sizes: VecDeque<u32>,
     bytes: u64,
@@ -35,10 +40,38 @@ pub(super) struct OutboxRetention {
     measured: Offset,
 }
 
+struct DueTrim {
+    /// The last item to trim now.
+    until: Offset,
+    /// The time at which an item becomes too old.
+    next_us: Option<u64>,
+    /// The subscriber for which items beyond a limit are kept.
+    held_by: Option<&'static str>,
+}
+
 impl OutboxRetention {
-    pub(super) fn new(limits: &[Keep]) -> Self {
-        let limits = if limits.is_empty() { vec![DEFAULT] } else { limits.to_vec() };
-        Self { limits, sizes: VecDeque::new(), bytes: 0, measured: Offset::START }
+    pub(super) fn new(declared: &[Keep]) -> Self {
+        let mut limits = Vec::new();
+        let mut awaited = Vec::new();
+        for limit in declared {
+            match *limit {
+                Keep::UntilDone(subscriber) => awaited.push(subscriber),
+                limit => limits.push(limit),
+            }
+        }
+
+        let keeps_done_items = awaited.is_empty() || !limits.is_empty();
+        if limits.is_empty() {
+            limits.push(DEFAULT);
+        }
+        Self {
+            limits,
+            awaited,
+            keeps_done_items,
+            sizes: VecDeque::new(),
+            bytes: 0,
+            measured: Offset::START,
+        }
     }
 
     /// Measures some of the new items. Returns false if more are left.
@@ -50,7 +83,9 @@ impl OutboxRetention {
         let kept = outbox.count_until(self.measured);
         if kept > self.sizes.len() || outbox.offset_after(kept) != self.measured {
             // The state was replaced, or trimmed beyond the measured items.
-            *self = Self { measured: outbox.trimmed(), ..Self::new(&self.limits) };
+            self.sizes.clear();
+            self.bytes = 0;
+            self.measured = outbox.trimmed();
         }
         let dropped = self.sizes.drain(..self.sizes.len().saturating_sub(kept));
         self.bytes -= dropped.map(u64::from).sum::<u64>();
@@ -64,9 +99,29 @@ impl OutboxRetention {
         self.measured >= outbox.end()
     }
 
-    /// Returns the offset up to which the measured outbox must be trimmed now, and the time at which age
-    /// alone makes that necessary.
-    fn due<T: Clone>(&self, outbox: &Outbox<T>, now_us: u64) -> (Offset, Option<u64>) {
+    /// Decides what to trim of the measured outbox.
+    fn due<T: Clone>(&self, outbox: &Outbox<T>, now_us: u64) -> DueTrim {
+        let slowest = self.awaited.iter().map(|name| (outbox.count_done(name), *name)).min();
+        let Some((done, subscriber)) = slowest else {
+            let (until, next_us) = self.excess(outbox, now_us, usize::MAX);
+            return DueTrim { until, next_us, held_by: None };
+        };
+
+        // One item beyond those that are done shows whether the subscriber holds the outbox above a limit.
+        let (excess, next_us) = self.excess(outbox, now_us, done + 1);
+        let done = outbox.offset_after(done);
+        let until = if self.keeps_done_items { excess.min(done) } else { done };
+        DueTrim { until, next_us, held_by: (excess > done).then_some(subscriber) }
+    }
+
+    /// Returns the offset up to which items exceed the limits, and the time at which age alone makes one do so.
+    /// For the size, it looks at no more than `max_items`.
+    fn excess<T: Clone>(
+        &self,
+        outbox: &Outbox<T>,
+        now_us: u64,
+        max_items: usize,
+    ) -> (Offset, Option<u64>) {
         let mut until = outbox.trimmed();
         let mut next_us = None;
         let with_slack = |limit: u64| limit.saturating_add(limit / SLACK);
@@ -75,7 +130,7 @@ impl OutboxRetention {
             match *limit {
                 Keep::Bytes(limit) if self.bytes > with_slack(limit) => {
                     let mut left = self.bytes;
-                    let dropped = self.sizes.iter().take_while(|size| {
+                    let dropped = self.sizes.iter().take(max_items).take_while(|size| {
                         left -= u64::from(**size);
                         left >= limit
                     });
@@ -150,7 +205,13 @@ impl<T: OutboxItem> Schedule for Trimmer<T> {
         }
 
         let now_us = self.core.now_us();
-        let (until, next_us) = self.retention.due(&outbox, now_us);
+        let DueTrim { until, next_us, held_by } = self.retention.due(&outbox, now_us);
+        if let Some(subscriber) = held_by
+            && self.core.health().should_log_rejection("held")
+        {
+            let config = self.core.config();
+            tracing::warn!(group = %config.id.fmt_short(), subscriber, items = outbox.len(), "{} keeps items beyond its outbox's limit for a subscriber that is not done with them; start that subscriber, or move its cursor", config.title.name);
+        }
         if until == outbox.trimmed() {
             return next_us.map(|at| Duration::from_micros(at.saturating_sub(now_us) + 1));
         }
@@ -183,7 +244,7 @@ mod tests {
             outbox.set_time(now_us);
             outbox.push([0_u8; 2]);
             assert!(retention.measure(&outbox));
-            let (until, _) = retention.due(&outbox, now_us);
+            let until = retention.due(&outbox, now_us).until;
             outbox.apply(OutboxOperation::Trim { until }, now_us);
             kept.extend((outbox.trimmed() > Offset::START).then_some(outbox.len()));
         }
@@ -196,6 +257,49 @@ mod tests {
         assert_eq!(kept_range(&[Keep::Bytes(1600)]), (160, 170));
         assert_eq!(kept_range(&[Keep::Age(Duration::from_secs(160))]), (161, 171));
         assert_eq!(kept_range(&[Keep::Bytes(1600), Keep::Items(5)]), (5, 5));
+    }
+
+    fn mark_done(outbox: &mut Outbox<u8>, name: &str, count: usize) {
+        outbox.apply(OutboxOperation::Claim { name: name.into() }, 0);
+        let holder = outbox.holder(name).unwrap();
+        let offset = outbox.offset_after(count);
+        outbox.apply(OutboxOperation::Done { name: name.into(), holder, offset }, 0);
+    }
+
+    /// Returns the number of items to trim, and the subscriber that holds others beyond a limit.
+    fn due(limits: &[Keep], outbox: &Outbox<u8>) -> (u64, Option<&'static str>) {
+        let mut retention = OutboxRetention::new(limits);
+        retention.measure(outbox);
+        let due = retention.due(outbox, 0);
+        (due.until.sequence(), due.held_by)
+    }
+
+    #[test]
+    fn items_stay_until_each_awaited_subscriber_is_done() {
+        let [a, b] = ["a", "b"].map(Keep::UntilDone);
+        let mut outbox = Outbox::default();
+        (0..10).for_each(|item| outbox.push(item));
+        mark_done(&mut outbox, "a", 8);
+        mark_done(&mut outbox, "other", 1);
+
+        assert_eq!(due(&[a], &outbox), (8, None));
+        assert_eq!(due(&[a, b], &outbox), (0, None), "a name counts before it subscribes");
+        assert_eq!(due(&[a, Keep::Items(5)], &outbox), (5, None));
+        assert_eq!(due(&[a, Keep::Items(1)], &outbox), (8, Some("a")));
+        assert_eq!(due(&[a, b, Keep::Bytes(9)], &outbox), (0, Some("b")));
+        assert!(outbox.has_room("a", 3) && !outbox.has_room("a", 2) && !outbox.has_room("b", 10));
+    }
+
+    #[test]
+    fn item_that_an_awaited_subscriber_could_not_decode_stays() {
+        let mut outbox = Outbox::default();
+        (0..10).for_each(|item| outbox.push(item));
+        mark_done(&mut outbox, "a", 10);
+        let name = SkipMark::new("a", outbox.offset_after(4)).to_string();
+        outbox.apply(OutboxOperation::Claim { name }, 0);
+
+        assert_eq!(due(&[Keep::UntilDone("a")], &outbox), (3, None));
+        assert!(outbox.has_room("a", 8) && !outbox.has_room("a", 7));
     }
 
     #[test]
