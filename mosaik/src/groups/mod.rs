@@ -44,6 +44,7 @@ pub use self::{
         },
         pending::Pending,
         reader::{GroupReader, ReaderError},
+        timeout::WithTimeout,
     },
     health::{
         event::{GroupEvent, LeaveReason, MembershipReason},

@@ -12,7 +12,7 @@ use super::{
 pub(super) fn expand(model: &Model) -> TokenStream {
     let Model { vis, name, command, .. } = model;
     let private = model.krate.private();
-    let [network, key, commands] = ["network", "key", "commands"].map(local);
+    let [network, key, commands, timeout] = ["network", "key", "commands", "__timeout"].map(local);
 
     let accessors = (0_u32..).zip(&model.fields).map(|(number, field)| {
         let Field { name, vis, docs, ty, .. } = field;
@@ -63,6 +63,13 @@ pub(super) fn expand(model: &Model) -> TokenStream {
                 #execute
                 #execute_once
                 #online
+            }
+
+            #[automatically_derived]
+            impl #private::groups::WithTimeout for __MosaikClient {
+                fn with_timeout(&self, #timeout: #private::core::time::Duration) -> Self {
+                    Self { __mosaik: self.__mosaik.with_timeout(#timeout) }
+                }
             }
 
             #[automatically_derived]

@@ -317,6 +317,8 @@ fn handle(model: &Model, handle: &Ident, side: &str, doc: &str) -> TokenStream {
     let vis = &model.vis;
     let private = model.krate.private();
     let common = common(model, handle, side);
+    let [open, timeout] = ["__open", "__timeout"].map(local);
+    let timed_fields = field_handles(model, &open, &side.to_lowercase());
     let side = Ident::new(side, Span::call_site());
     let fields = model.fields.iter().map(
         |Field { name, ty, .. }| quote!(#name: <#ty as #private::collections::Collection>::#side),
@@ -332,6 +334,15 @@ fn handle(model: &Model, handle: &Ident, side: &str, doc: &str) -> TokenStream {
         }
 
         #common
+
+        #[automatically_derived]
+        #[allow(deprecated)]
+        impl #private::groups::WithTimeout for #handle {
+            fn with_timeout(&self, #timeout: #private::core::time::Duration) -> Self {
+                let #open = self.__mosaik.with_timeout(#timeout);
+                Self { #timed_fields __mosaik: #open }
+            }
+        }
     }
 }
 

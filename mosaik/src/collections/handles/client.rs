@@ -1,10 +1,11 @@
 //! Clients of collections, and the writes that they share with `once`.
 
-use std::ops::Deref;
+use std::{ops::Deref, time::Duration};
 
 use super::handle::open;
 use crate::{
     collections::store::{StoreRole, collection::Collection, config::CollectionConfig},
+    groups::WithTimeout,
     id::UniqueId,
     network::Network,
 };
@@ -27,6 +28,12 @@ impl<C> Deref for CollectionClient<C> {
 
     fn deref(&self) -> &Writes<C> {
         &self.0
+    }
+}
+
+impl<C: WithTimeout> WithTimeout for CollectionClient<C> {
+    fn with_timeout(&self, timeout: Duration) -> Self {
+        Self(Writes(self.writer().with_timeout(timeout)))
     }
 }
 

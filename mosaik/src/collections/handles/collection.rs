@@ -1,6 +1,6 @@
 //! The fields of a replicated struct, and the support code for its macro.
 
-use std::{any::TypeId, sync::Arc};
+use std::{any::TypeId, sync::Arc, time::Duration};
 
 use crate::collections::store::CollectionKind;
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
         CollectionClient, CollectionConfig, CollectionEvents, Version, When, Writes, Writing,
         store::{
             FieldKind, FieldSpec, MigratedFields, Part, Port, Store, StoreMigration, StoreRole,
-            StoreSpec, Transaction, TxCore,
+            StoreSpec, Transaction, TxCore, WriteOptions,
             collection::{Collection, StateOf},
         },
     },
@@ -105,8 +105,13 @@ pub(crate) fn collection_formats<C: Collection>(config: &CollectionConfig) -> De
 }
 
 /// A replicated struct that is open.
-#[derive(Clone, Debug)]
-pub struct Replicated(Arc<Store>);
+#[derive(Clone, derive_more::Debug)]
+#[debug("Replicated({store:?})")]
+pub struct Replicated {
+    store: Arc<Store>,
+    /// `None` for the group's timeouts.
+    timeout: Option<Duration>,
+}
 
 impl Replicated {
     /// Opens a replicated struct.
@@ -118,19 +123,29 @@ impl Replicated {
         config: &CollectionConfig,
         role: StoreRole,
     ) -> Self {
-        Self(Store::open(network, &declaration.spec(id), config, role))
+        Self { store: Store::open(network, &declaration.spec(id), config, role), timeout: None }
+    }
+
+    /// See [`WithTimeout`](crate::groups::WithTimeout).
+    #[must_use]
+    pub fn with_timeout(&self, timeout: Duration) -> Self {
+        Self { store: self.store.clone(), timeout: Some(timeout) }
+    }
+
+    fn options<'a>(&self, key: Option<&'a OnceKey>) -> WriteOptions<'a> {
+        WriteOptions { key, timeout: self.timeout }
     }
 
     /// The writing handle of a field.
     #[must_use]
     pub fn writer<C: Collection>(&self, field: u32) -> C::Writer {
-        C::writer_on(Port::new(self.0.clone(), field))
+        C::writer_on(Port::new(self.store.clone(), field).with_timeout(self.timeout))
     }
 
     /// The reading handle of a field.
     #[must_use]
     pub fn reader<C: Collection>(&self, field: u32) -> C::Reader {
-        C::reader_on(Port::new(self.0.clone(), field))
+        C::reader_on(Port::new(self.store.clone(), field).with_timeout(self.timeout))
     }
 
     /// The client of a field.
@@ -142,7 +157,7 @@ impl Replicated {
     /// All fields at one version.
     #[must_use]
     pub fn snapshot(&self) -> Snapshot {
-        Snapshot(self.0.published().root())
+        Snapshot(self.store.published().root())
     }
 
     /// Watches a value that `project` derives from a snapshot of all fields. Yields it now and
@@ -151,9 +166,9 @@ impl Replicated {
         &self,
         project: impl Fn(&Snapshot) -> T + Send + 'static,
     ) -> Watching<T> {
-        let changes = changes(self.0.published().watch());
-        let ended = self.0.core().tasks().token().clone();
-        let published = self.0.published().clone();
+        let changes = changes(self.store.published().watch());
+        let ended = self.store.core().tasks().token().clone();
+        let published = self.store.published().clone();
         Watching::new(move || project(&Snapshot(published.root())), changes, ended)
     }
 
@@ -162,7 +177,7 @@ impl Replicated {
     where
         F: Fn(&TxCore) -> Result<R, crate::collections::Abort>,
     {
-        Transaction::new(self.0.clone(), run)
+        Transaction::new(self.store.clone(), self.timeout, run)
     }
 
     /// Executes a write. `part` returns its field and that field's command.
@@ -171,7 +186,7 @@ impl Replicated {
         command: C,
         part: fn(&C) -> Part<'_>,
     ) -> Writing<Version, C> {
-        self.0.execute(command, part)
+        self.store.execute(command, part, self.options(None))
     }
 
     /// Executes several writes atomically.
@@ -180,7 +195,7 @@ impl Replicated {
         commands: Vec<C>,
         part: fn(&C) -> Part<'_>,
     ) -> Writing<Version, Vec<C>> {
-        self.0.execute_many(commands, part, None)
+        self.store.execute_many(commands, part, self.options(None))
     }
 
     /// Executes several writes atomically, and once for a key.
@@ -190,31 +205,31 @@ impl Replicated {
         commands: Vec<C>,
         part: fn(&C) -> Part<'_>,
     ) -> Writing<Version, Vec<C>> {
-        self.0.execute_many(commands, part, Some(&key))
+        self.store.execute_many(commands, part, self.options(Some(&key)))
     }
 
     /// Returns the conditions that can be awaited.
     #[must_use]
     pub fn when(&self) -> &When {
-        self.0.when()
+        self.store.when()
     }
 
     /// Subscribes to lifecycle events from now on.
     #[must_use]
     pub fn events(&self) -> CollectionEvents {
-        self.0.events()
+        self.store.events()
     }
 
     /// Returns the version that local reads currently see.
     #[must_use]
     pub fn version(&self) -> Version {
-        Version(self.0.published().load().version())
+        Version(self.store.published().load().version())
     }
 
     /// Returns the id of the consensus group.
     #[must_use]
     pub fn group_id(&self) -> &GroupId {
-        self.0.id()
+        self.store.id()
     }
 }
 

@@ -203,6 +203,12 @@ macro_rules! handle {
             }
         }
 
+        impl<$($generics)*, const IS_WRITER: bool> crate::groups::WithTimeout for $name<$($args,)* IS_WRITER> {
+            fn with_timeout(&self, timeout: std::time::Duration) -> Self {
+                Self { port: self.port.clone().with_timeout(Some(timeout)) }
+            }
+        }
+
         impl<$($generics)*, const IS_WRITER: bool> std::fmt::Debug for $name<$($args,)* IS_WRITER> {
             fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
                 f.debug_struct(stringify!($name))

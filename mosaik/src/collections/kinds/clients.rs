@@ -50,7 +50,7 @@ async fn read_encoded<K: CollectionKind>(
     });
 
     let options = ReadOptions { weak: port.weak.as_ref(), may_be_slow: !K::LOOKUPS.contains(&op) };
-    port.store().read_remote(command, options).await
+    port.store().read_remote(command, options, port.options().timeout).await
 }
 
 async fn read<K: CollectionKind, R: DeserializeOwned>(

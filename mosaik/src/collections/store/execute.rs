@@ -8,7 +8,7 @@ use super::{
     kind::CollectionKind,
     member::{Store, StoreOwner},
     pending::EncodedWrite,
-    port::{self, Port},
+    port::{self, Port, WriteOptions},
     transaction::{self, DONE, RecordedStep},
     writing::Writing,
 };
@@ -28,10 +28,11 @@ impl Store {
         self: &Arc<Self>,
         command: C,
         part: fn(&C) -> Part<'_>,
+        options: WriteOptions<'_>,
     ) -> Writing<Version, C> {
         let encoded = self.encode_part(part(&command));
         let checked = self.check_sent(&command).and(encoded);
-        self.write(command, checked, None)
+        self.write(command, checked, options)
     }
 
     fn encode_part(&self, (field, inner): Part<'_>) -> EncodedWrite {
@@ -44,10 +45,11 @@ impl Store {
         self: &Arc<Self>,
         commands: Vec<C>,
         part: fn(&C) -> Part<'_>,
-        key: Option<&OnceKey>,
+        options: WriteOptions<'_>,
     ) -> Writing<Version, Vec<C>> {
-        let steps = commands.iter().map(|command| self.record(part(command), key)).collect();
-        self.submit_atomically(commands, steps, key)
+        let steps =
+            commands.iter().map(|command| self.record(part(command), options.key)).collect();
+        self.submit_atomically(commands, steps, options)
     }
 
     /// Refuses `insert_while_member`, whose encoding names this run of the node, from a client or with a key.
@@ -79,7 +81,7 @@ impl Store {
         self: &Arc<Self>,
         commands: Vec<C>,
         steps: Result<Vec<RecordedStep>, EncodeError>,
-        key: Option<&OnceKey>,
+        options: WriteOptions<'_>,
     ) -> Writing<Version, Vec<C>> {
         let checked = commands.iter().try_for_each(|command| self.check_sent(command));
         let encoded = self.encode_steps(checked.and(steps));
@@ -88,7 +90,7 @@ impl Store {
         if commands.is_empty() {
             return Writing::ready(Ok(Version(self.published.load().version())));
         }
-        self.write(commands, encoded, key)
+        self.write(commands, encoded, options)
     }
 
     fn encode_steps(&self, steps: Result<Vec<RecordedStep>, EncodeError>) -> EncodedWrite {
@@ -130,8 +132,9 @@ impl<K: CollectionKind> Port<K> {
     ) -> Writing<Version, T> {
         let store = self.store();
         let command = store.encode_if(self.field(), command, response);
+        let options = WriteOptions { key: None, ..self.options() };
 
-        store.call(value, Ok(command), None, Kind::Response, |_, version, reply, value| {
+        store.call(value, Ok(command), options, Kind::Response, |_, version, reply, value| {
             if reply.as_bytes() == [DONE] {
                 Ok(version)
             } else {
@@ -147,8 +150,9 @@ impl<K: CollectionKind> Port<K> {
     ) -> Writing<Version, Vec<C>> {
         let store = self.store();
         let field = self.field();
+        let options = self.options();
         let steps =
-            commands.iter().map(|command| store.record((field, command), self.key())).collect();
-        store.submit_atomically(commands, steps, self.key())
+            commands.iter().map(|command| store.record((field, command), options.key)).collect();
+        store.submit_atomically(commands, steps, options)
     }
 }

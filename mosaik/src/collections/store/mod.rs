@@ -70,7 +70,7 @@ pub(crate) use self::{
     migration::StoreMigration,
     open::StoreSpec,
     pending::{EncodedWrite, PendingCall, StoreCallError, submit, submit_until_applied},
-    port::Listener,
+    port::{Listener, WriteOptions},
     root::{PublishedStore, Root},
     rows::{Columns, NO_ENTRY, RowInput, RowSink, cell, row_command, row_removal},
     spec::{FieldKind, FieldSpec},

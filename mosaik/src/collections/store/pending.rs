@@ -1,7 +1,7 @@
 //! Calls whose response can still be awaited after a timeout: writes, transactions, and workers'
 //! commands on their jobs.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 
@@ -43,9 +43,18 @@ pub(crate) fn submit(
     core: &Arc<GroupCaller>,
     command: EncodedWrite,
 ) -> impl Future<Output = Result<Reply, StoreCallError>> + Send + Sync + 'static + use<> {
+    submit_within(core, command, None)
+}
+
+/// Like [`submit`], with this timeout if there is one.
+pub(super) fn submit_within(
+    core: &Arc<GroupCaller>,
+    command: EncodedWrite,
+    timeout: Option<Duration>,
+) -> impl Future<Output = Result<Reply, StoreCallError>> + Send + Sync + 'static + use<> {
     let encoded = command.map_err(|error| Error::Encoding((), error));
     let submitted = encoded.and_then(|command| {
-        core.submit(EncodedCall::One(command), Kind::Response)
+        core.submit(EncodedCall::One(command).with_timeout(timeout), Kind::Response)
             .map_err(|invalid| refused(invalid, ()))
     });
 

@@ -4,6 +4,7 @@ use std::{
     any::Any,
     marker::PhantomData,
     sync::{Arc, OnceLock},
+    time::Duration,
 };
 
 use bytes::{Bytes, BytesMut};
@@ -44,6 +45,14 @@ pub(super) fn encode(
     Ok(command.freeze())
 }
 
+/// What a handle adds to each of its writes.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct WriteOptions<'a> {
+    pub(crate) key: Option<&'a OnceKey>,
+    /// `None` for the group's.
+    pub(crate) timeout: Option<Duration>,
+}
+
 /// A field of a store. Clones share the store.
 #[derive(derive_more::Debug)]
 pub struct Port<K: CollectionKind> {
@@ -51,6 +60,8 @@ pub struct Port<K: CollectionKind> {
     field: u32,
     /// The key of every write through this port.
     key: Option<OnceKey>,
+    /// `None` for the group's timeouts.
+    timeout: Option<Duration>,
     #[debug(skip)]
     pub(crate) weak: Option<WeakReads>,
     #[debug(skip)]
@@ -67,7 +78,15 @@ impl<K: CollectionKind> Port<K> {
     }
 
     pub(crate) fn new(store: Arc<Store>, field: u32) -> Self {
-        Self { store, field, key: None, weak: None, kind: PhantomData, shared: Arc::default() }
+        Self {
+            store,
+            field,
+            key: None,
+            timeout: None,
+            weak: None,
+            kind: PhantomData,
+            shared: Arc::default(),
+        }
     }
 
     pub(crate) fn store(&self) -> &Arc<Store> {
@@ -78,8 +97,13 @@ impl<K: CollectionKind> Port<K> {
         Self { key: Some(key), ..self.clone() }
     }
 
-    pub(super) fn key(&self) -> Option<&OnceKey> {
-        self.key.as_ref()
+    #[must_use]
+    pub(crate) fn with_timeout(self, timeout: Option<Duration>) -> Self {
+        Self { timeout, ..self }
+    }
+
+    pub(crate) fn options(&self) -> WriteOptions<'_> {
+        WriteOptions { key: self.key.as_ref(), timeout: self.timeout }
     }
 
     /// Returns the field number.
@@ -145,12 +169,12 @@ impl<K: CollectionKind> Port<K> {
     /// `value` to the caller.
     pub(crate) fn write<T: Value>(&self, value: T, command: EncodedWrite) -> Writing<Version, T> {
         let checked = self.store.check_sent(&value).and(command);
-        self.store.write(value, checked, self.key())
+        self.store.write(value, checked, self.options())
     }
 
     /// Like `write`, for a command that lacks only the field number.
     pub(crate) fn write_encoded(&self, body: &[u8]) -> Writing<Version, ()> {
-        self.store.write_encoded(self.field, body, self.key())
+        self.store.write_encoded(self.field, body, self.options())
     }
 
     /// Like `write`, and also decodes the response.
@@ -163,7 +187,7 @@ impl<K: CollectionKind> Port<K> {
         self.store.call(
             value,
             checked,
-            self.key(),
+            self.options(),
             CallKind::Response,
             |store, version, reply, value| {
                 // This should not fail: a response arrives in this node's own types.
@@ -186,7 +210,7 @@ impl<K: CollectionKind> Port<K> {
         self.store.call(
             value,
             checked,
-            self.key(),
+            self.options(),
             CallKind::Response,
             move |_, version, reply, value| match reply.decode() {
                 Ok(true) => Ok(version),
@@ -203,19 +227,25 @@ impl Store {
         &self,
         command: EncodedWrite,
         options: ReadOptions<'_>,
+        timeout: Option<Duration>,
     ) -> Result<Bytes, Error<()>> {
         let command = command.map_err(|error| Error::Encoding((), error))?;
         let client = self.client().ok_or(Error::NetworkDown)?;
 
-        let response = self.core.tasks().until_cancelled(read_collection(
-            &client.connection,
-            command,
-            options,
-        ));
-        response
-            .await
-            .ok_or(Error::NetworkDown)?
-            .map_err(|outcome| error_of(&self.core, outcome, ()))
+        let attempt = || async {
+            let response = read_collection(&client.connection, command.clone(), options).await;
+            (response != Err(CallOutcome::Offline)).then_some(response)
+        };
+
+        let response = match timeout {
+            Some(timeout) => Box::pin(self.core.repeat_read(timeout, attempt)).await,
+            None => self.core.tasks().until_cancelled(attempt()).await.flatten(),
+        };
+        match response {
+            Some(response) => response.map_err(|outcome| error_of(&self.core, outcome, ())),
+            None if self.core.tasks().token().is_cancelled() => Err(Error::NetworkDown),
+            None => Err(Error::Offline(())),
+        }
     }
 
     /// Submits an encoded command that includes its field number, and ignores its response.
@@ -223,22 +253,22 @@ impl Store {
         self: &Arc<Self>,
         value: T,
         command: EncodedWrite,
-        key: Option<&OnceKey>,
+        options: WriteOptions<'_>,
     ) -> Writing<Version, T> {
-        self.call(value, command, key, CallKind::Execute, |_, version, _, _| Ok(version))
+        self.call(value, command, options, CallKind::Execute, |_, version, _, _| Ok(version))
     }
 
     fn write_encoded(
         self: &Arc<Self>,
         field: u32,
         body: &[u8],
-        key: Option<&OnceKey>,
+        options: WriteOptions<'_>,
     ) -> Writing<Version, ()> {
         let command = encode(field, |out| {
             out.extend_from_slice(body);
             Ok(())
         });
-        self.write((), command, key)
+        self.write((), command, options)
     }
 
     /// Submits an encoded command that includes its field number. `finish` reads its response.
@@ -246,23 +276,24 @@ impl Store {
         self: &Arc<Self>,
         value: T,
         command: EncodedWrite,
-        key: Option<&OnceKey>,
+        options: WriteOptions<'_>,
         kind: CallKind,
         finish: impl FnOnce(&Self, Version, Reply, T) -> Result<R, Error<T>> + Send + Sync + 'static,
     ) -> Writing<R, T> {
-        self.start_write(command, key, kind).into_writing(kind, value, finish)
+        self.start_write(command, options, kind).into_writing(kind, value, finish)
     }
 
     fn start_write(
         self: &Arc<Self>,
         command: EncodedWrite,
-        key: Option<&OnceKey>,
+        options: WriteOptions<'_>,
         kind: CallKind,
     ) -> WriteCall {
         let call = match command {
             Ok(command) => {
                 self.track_presence(&command);
-                self.core.submit_once(EncodedCall::One(command), key, kind)
+                let call = EncodedCall::One(command).with_timeout(options.timeout);
+                self.core.submit_once(call, options.key, kind)
             }
             // The failure that has closed the store says more than one value does.
             Err(_) if self.core.queue().is_closed() || self.core.failure().is_some() => {
@@ -365,6 +396,7 @@ impl<K: CollectionKind> Clone for Port<K> {
             store: self.store.clone(),
             field: self.field,
             key: self.key.clone(),
+            timeout: self.timeout,
             weak: self.weak.clone(),
             kind: PhantomData,
             shared: self.shared.clone(),

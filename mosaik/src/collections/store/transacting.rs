@@ -5,13 +5,14 @@ use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll, ready},
+    time::Duration,
 };
 
 use super::{
     conflict::{ConflictBackoff, ConflictPause},
     contention::{QueuePosition, ReadId},
     member::Store,
-    pending::{PendingCall, StoreCallError, submit},
+    pending::{PendingCall, StoreCallError, submit_within},
     transaction::{self, DIGEST, DONE, RecordedStep},
     tx::{Abort, Trial, TxCore, TxError},
 };
@@ -20,11 +21,14 @@ use crate::{groups::Reply, system::panics::confidentially};
 /// A transaction of a replicated struct: a future of what its closure returns.
 ///
 /// After [`TxError::Timeout`] it can be awaited again. That resumes waiting for the same
-/// transaction, which is not applied twice:
+/// transaction, which is not applied twice. A handle [with a timeout](crate::groups::WithTimeout) waits
+/// longer in the first place:
 ///
 /// ```
 /// # mod example {
-/// use mosaik::collections::{Map, TxError};
+/// use std::time::Duration;
+///
+/// use mosaik::{collections::{Map, TxError}, groups::WithTimeout};
 ///
 /// #[mosaik::replicated("bank")]
 /// struct Bank {
@@ -32,16 +36,12 @@ use crate::{groups::Reply, system::panics::confidentially};
 /// }
 ///
 /// async fn open(bank: &BankWriter, name: &str) -> Result<(), TxError> {
-///     let mut opened = bank.transaction(|tx| {
+///     let bank = bank.with_timeout(Duration::from_secs(30));
+///     let opened = bank.transaction(|tx| {
 ///         tx.accounts().insert(name.to_owned(), 0);
 ///         Ok(())
 ///     });
-///     loop {
-///         match (&mut opened).await {
-///             Err(TxError::Timeout) => eprintln!("the bank is slow; waiting on"),
-///             outcome => return outcome,
-///         }
-///     }
+///     opened.await
 /// }
 /// # }
 /// ```
@@ -62,6 +62,8 @@ pub struct Transaction<R, F> {
 /// The part of a [`Transaction`] that does not depend on its closure, and so is compiled only once.
 struct TxAttempts {
     store: Arc<Store>,
+    /// That of each attempt; `None` for the group's.
+    timeout: Option<Duration>,
     /// `None` before the first attempt.
     backoff: Option<ConflictBackoff>,
     position: QueuePosition,
@@ -95,8 +97,14 @@ enum AttemptOutcome {
 }
 
 impl TxAttempts {
-    fn new(store: Arc<Store>) -> Self {
-        Self { store, backoff: None, position: QueuePosition::default(), seen: BTreeMap::new() }
+    fn new(store: Arc<Store>, timeout: Option<Duration>) -> Self {
+        Self {
+            store,
+            timeout,
+            backoff: None,
+            position: QueuePosition::default(),
+            seen: BTreeMap::new(),
+        }
     }
 
     /// Takes the reads of a new run. It is pending if the run has to wait for others of this node.
@@ -144,7 +152,8 @@ impl TxAttempts {
         self.backoff.get_or_insert_with(ConflictBackoff::new);
         let command = transaction::encode(self.store.fields, keep, is_translated, &steps);
         self.store.track_presence(&command);
-        let response: TxResponseFuture = Box::pin(submit(&self.store.core, Ok(command)));
+        let response: TxResponseFuture =
+            Box::pin(submit_within(&self.store.core, Ok(command), self.timeout));
         Poll::Ready(Ok(Some(response)))
     }
 
@@ -174,8 +183,8 @@ impl TxAttempts {
 }
 
 impl<R, F: Fn(&TxCore) -> Result<R, Abort>> Transaction<R, F> {
-    pub(crate) fn new(store: Arc<Store>, run: F) -> Self {
-        Self { attempts: TxAttempts::new(store), run, phase: TxPhase::Ready }
+    pub(crate) fn new(store: Arc<Store>, timeout: Option<Duration>, run: F) -> Self {
+        Self { attempts: TxAttempts::new(store, timeout), run, phase: TxPhase::Ready }
     }
 
     /// Runs the closure locally and submits its steps. Returns the outcome if it does not depend on

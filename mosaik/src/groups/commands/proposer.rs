@@ -26,7 +26,7 @@ use crate::groups::{
         raft::{RaftNode, Role, WireError, transmission_limit},
     },
     member::{
-        calls::{Batch, BatchSender, MAX_BATCH_CALLS, send_batches},
+        calls::{Batch, BatchSender, CallTable, MAX_BATCH_CALLS, send_batches},
         state::MemberState,
     },
     replica::state::{Control, LogPayload},
@@ -274,14 +274,27 @@ impl<'a> BatchSender for FollowerSender<'a> {
 pub(crate) async fn expire_calls(core: &GroupCaller, committed: impl Fn() -> Index) {
     let queue = core.queue();
     loop {
-        let deadline = queue.extend_deadline(queue.next_expiry().await, core.limit());
-        sleep_until(deadline).await;
-        if queue.extend_deadline(deadline, core.limit()) > deadline {
-            continue;
-        }
+        let expire = tokio::select! {
+            biased;
+            () = group_expiry(core) => CallTable::expire,
+            () = queue.own_expiry() => CallTable::expire_own,
+        };
 
         let committed = committed();
-        queue.update(|calls, notifications| calls.expire(Instant::now(), committed, notifications));
+        queue
+            .update(|calls, notifications| expire(calls, Instant::now(), committed, notifications));
+    }
+}
+
+/// Waits until a call has had the group's timeout, without any call being completed in that time.
+async fn group_expiry(core: &GroupCaller) {
+    let queue = core.queue();
+    loop {
+        let deadline = queue.extend_deadline(queue.next_expiry().await, core.limit());
+        sleep_until(deadline).await;
+        if queue.extend_deadline(deadline, core.limit()) == deadline {
+            return;
+        }
     }
 }
 

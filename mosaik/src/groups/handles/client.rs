@@ -1,12 +1,16 @@
 //! The handle of a client of a state machine.
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use tokio::time::timeout;
 
 use super::{
     group::{CommandSender, SyncFuture},
     link::CommandMode,
+    timeout::WithTimeout,
 };
 use crate::{
     functions::PeerCaller,
@@ -62,11 +66,13 @@ pub struct Client<M: StateMachine> {
     /// Created by the first query.
     queries: Arc<OnceLock<(QueryCaller<M>, ReadTypes)>>,
     weak: Option<WeakReads>,
+    /// `None` for the group's timeouts.
+    timeout: Option<Duration>,
 }
 
 impl<M: StateMachine> Client<M> {
     pub(crate) fn new(handle: Arc<ClientHandle>) -> Self {
-        Self { handle, queries: Arc::default(), weak: None }
+        Self { handle, queries: Arc::default(), weak: None, timeout: None }
     }
 
     pub(crate) fn connection(&self) -> &Arc<ClientConnection> {
@@ -77,8 +83,8 @@ impl<M: StateMachine> Client<M> {
         &self.handle
     }
 
-    fn sender(&self) -> CommandSender<M> {
-        CommandSender::new(self.connection().core.clone())
+    pub(crate) fn sender(&self) -> CommandSender<M> {
+        CommandSender::new(self.connection().core.clone(), self.timeout)
     }
 
     /// Returns the group id.
@@ -185,35 +191,51 @@ impl<M: StateMachine> Client<M> {
         let connection = self.connection().clone();
         let queries = self.queries.clone();
         let weak = self.weak.clone();
+        let own_timeout = self.timeout;
 
         SyncFuture::new(async move {
             let caller =
                 queries.get_or_init(|| (connection.caller(QUERIES), ReadTypes::of_queries::<M>()));
             let core = &connection.core;
             let limit = core.config().consensus().query_timeout;
-            let read =
-                timeout(limit, read_query(&connection, caller, &query, weak.as_ref(), limit));
+            let attempt = || async {
+                let read = read_query(&connection, caller, &query, weak.as_ref(), limit);
+                timeout(limit, read).await.ok()
+            };
 
-            match core.tasks().until_cancelled(read).await {
-                Some(Ok(Ok(result))) => Ok(result),
-                Some(Ok(Err(ReadError::Encoding(error)))) => {
-                    Err(QueryError::Encoding(query, error))
-                }
-                Some(Ok(Err(ReadError::Unanswerable(why)))) => {
+            let outcome = match own_timeout {
+                Some(own_timeout) => Box::pin(core.repeat_read(own_timeout, attempt)).await,
+                None => core.tasks().until_cancelled(attempt()).await.flatten(),
+            };
+            match outcome {
+                Some(Ok(result)) => Ok(result),
+                Some(Err(ReadError::Encoding(error))) => Err(QueryError::Encoding(query, error)),
+                Some(Err(ReadError::Unanswerable(why))) => {
                     Err(QueryError::Unanswerable(query, why))
                 }
-                Some(Err(_)) => Err(match connection.health.misfit() {
+                None if core.tasks().token().is_cancelled() => Err(QueryError::GroupTerminated),
+                None => Err(match connection.health.misfit() {
                     Some(why) => QueryError::Unanswerable(query, why),
                     None => QueryError::Offline(query),
                 }),
-                None => Err(QueryError::GroupTerminated),
             }
         })
     }
 }
 
+impl<M: StateMachine> WithTimeout for Client<M> {
+    fn with_timeout(&self, timeout: Duration) -> Self {
+        Self { timeout: Some(timeout), ..self.clone() }
+    }
+}
+
 impl<M: StateMachine> Clone for Client<M> {
     fn clone(&self) -> Self {
-        Self { handle: self.handle.clone(), queries: self.queries.clone(), weak: self.weak.clone() }
+        Self {
+            handle: self.handle.clone(),
+            queries: self.queries.clone(),
+            weak: self.weak.clone(),
+            timeout: self.timeout,
+        }
     }
 }

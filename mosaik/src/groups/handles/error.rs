@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// An error from executing a command. Each variant says whether the command was, or can still be,
-/// applied.
+/// applied. A handle [with a timeout](crate::groups::WithTimeout) waits out an outage instead.
 #[derive(derive_more::Debug, Error)]
 #[non_exhaustive]
 pub enum CommandError<M: StateMachine> {

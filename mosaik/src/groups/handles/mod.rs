@@ -14,5 +14,6 @@ pub(crate) mod pending;
 pub(crate) mod reader;
 pub(crate) mod registry;
 pub(crate) mod report;
+pub(super) mod timeout;
 pub(crate) mod typed;
 pub(crate) mod untyped;

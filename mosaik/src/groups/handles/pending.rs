@@ -20,7 +20,7 @@ pub struct Pending<M: StateMachine> {
 }
 
 impl<M: StateMachine> Pending<M> {
-    /// Waits for the same command for another `forward_timeout`. The command is applied once,
+    /// Waits for the same command for as long again. The command is applied once,
     /// however often this is called. For a single command, the result holds one response.
     ///
     /// Dropping the future does not cancel the command, but loses its response.

@@ -8,6 +8,7 @@ use super::{
     error::QueryError,
     group::Group,
     link::{GroupRoute, QueryLink},
+    timeout::WithTimeout,
 };
 use crate::{
     functions::ErrorText,
@@ -189,5 +190,11 @@ impl<M: StateMachine> QueryLink for GroupReader<M> {
 
     fn __query_route(&self) -> GroupRoute<M> {
         GroupRoute::Member(self.0.clone())
+    }
+}
+
+impl<M: StateMachine> WithTimeout for GroupReader<M> {
+    fn with_timeout(&self, timeout: Duration) -> Self {
+        Self(self.0.with_timeout(timeout))
     }
 }

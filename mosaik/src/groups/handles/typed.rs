@@ -13,10 +13,10 @@ pub use super::{
     error::{CommandError, QueryError},
     group::Group,
     link::{GroupLink, QueryLink},
+    timeout::WithTimeout,
 };
 use super::{
     builder::SetGroupOptions,
-    group::CommandSender,
     link::{CommandMode, GroupRoute},
 };
 pub use crate::{
@@ -212,7 +212,12 @@ pub fn command<M: StateMachine, R: 'static>(
     command: M::Command,
     reply: fn(M::Response) -> Option<R>,
 ) -> impl Future<Output = Result<R, CommandError<M>>> + Send + Sync + 'static + use<M, R> {
-    let committed = CommandSender::<M>::new(route.core().clone()).execute(command, mode);
+    let sender = match &route {
+        GroupRoute::Member(group) => group.sender(),
+        GroupRoute::Client(client) => client.sender(),
+    };
+
+    let committed = sender.execute(command, mode);
     async move {
         let committed = committed.await?;
         let index = committed.index();

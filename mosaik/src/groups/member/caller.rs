@@ -7,7 +7,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use tokio::{sync::watch, time::Instant};
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep, timeout},
+};
 
 use super::{
     calls::{CallOutcome, EncodedCall, Kind, OnceKey, Queue, SubmittedCall},
@@ -31,6 +34,9 @@ use crate::{
     trace::TraceContext,
     util::{sync::Mutex, watching::WatchReader},
 };
+
+/// The pause before a read of a handle with a timeout of its own is repeated, in case it fails at once.
+const READ_PAUSE: Duration = Duration::from_millis(20);
 
 /// A valid call that is queued or waits for capacity in the queue.
 pub(crate) enum StartedCall {
@@ -358,6 +364,26 @@ impl GroupCaller {
         };
 
         submitted.ok_or(CallAbort::QueueFull)?.outcome().await.ok_or(CallAbort::Ended)
+    }
+
+    /// Repeats a read until it has a result. Returns `None` after `limit`, or if the group ends.
+    ///
+    /// Each attempt keeps the group's `query_timeout`, by which a silent member is told from a slow one.
+    pub(crate) async fn repeat_read<T, Fut: Future<Output = Option<T>>>(
+        &self,
+        limit: Duration,
+        read: impl Fn() -> Fut,
+    ) -> Option<T> {
+        let attempts = async {
+            loop {
+                match read().await {
+                    Some(result) => return result,
+                    None => sleep(READ_PAUSE).await,
+                }
+            }
+        };
+        // The timer is created at the first poll, which is in the node's runtime.
+        self.tasks().until_cancelled(async { timeout(limit, attempts).await.ok() }).await?
     }
 
     /// Returns the timeout of a call.

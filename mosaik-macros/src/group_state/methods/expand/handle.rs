@@ -140,6 +140,7 @@ fn impls(model: &Model, names: &Names) -> TokenStream {
     let (impl_generics, _, bounds) = generics.split_for_impl();
     let any =
         quote!(__M: #private::groups::StateMachine, __L: #private::groups::QueryLink<State = __M>);
+    let timeout = Ident::new("__timeout", Span::mixed_site());
 
     quote! {
         #[automatically_derived]
@@ -179,6 +180,13 @@ fn impls(model: &Model, names: &Names) -> TokenStream {
         impl<#any> #private::core::clone::Clone for #handle<__M, __L> {
             fn clone(&self) -> Self {
                 Self(#private::core::clone::Clone::clone(&self.0))
+            }
+        }
+
+        #[automatically_derived]
+        impl<#any + #private::groups::WithTimeout> #private::groups::WithTimeout for #handle<__M, __L> {
+            fn with_timeout(&self, #timeout: #private::core::time::Duration) -> Self {
+                Self(#private::groups::WithTimeout::with_timeout(&self.0, #timeout))
             }
         }
 

@@ -1,6 +1,6 @@
 //! Encodes and queues commands, and turns their outcomes into responses or errors.
 
-use std::{marker::PhantomData, sync::Arc};
+use std::{marker::PhantomData, sync::Arc, time::Duration};
 
 use super::Group;
 use crate::{
@@ -125,27 +125,32 @@ impl<M: StateMachine> Group<M> {
         }
     }
 
-    fn sender(&self) -> CommandSender<M> {
-        CommandSender::new(self.core().caller())
+    pub(crate) fn sender(&self) -> CommandSender<M> {
+        CommandSender::new(self.core().caller(), self.timeout)
     }
 }
 
 /// Submits the commands of a member or a client.
-pub(crate) struct CommandSender<M>(Arc<GroupCaller>, PhantomData<fn() -> M>);
+pub(crate) struct CommandSender<M> {
+    core: Arc<GroupCaller>,
+    /// `None` for the group's.
+    timeout: Option<Duration>,
+    machine: PhantomData<fn() -> M>,
+}
 
 impl<M> Clone for CommandSender<M> {
     fn clone(&self) -> Self {
-        Self(self.0.clone(), PhantomData)
+        Self { core: self.core.clone(), ..*self }
     }
 }
 
 impl<M: StateMachine> CommandSender<M> {
-    pub(crate) fn new(core: Arc<GroupCaller>) -> Self {
-        Self(core, PhantomData)
+    pub(crate) fn new(core: Arc<GroupCaller>, timeout: Option<Duration>) -> Self {
+        Self { core, timeout, machine: PhantomData }
     }
 
     pub(crate) fn core(&self) -> &GroupCaller {
-        &self.0
+        &self.core
     }
 
     pub(crate) fn execute(
@@ -208,13 +213,14 @@ impl<M: StateMachine> CommandSender<M> {
     ) -> Result<StartedCall, InvalidCall> {
         let command = self.within_zone(|| schema::encode_sent(command));
         let command = command.map_err(InvalidCall::Encoding)?;
-        self.core().submit_once(EncodedCall::One(command), key, kind)
+        self.core().submit_once(EncodedCall::One(command).with_timeout(self.timeout), key, kind)
     }
 
     fn submit_many(&self, commands: &[M::Command], kind: Kind) -> Result<StartedCall, InvalidCall> {
         let encode = || commands.iter().map(schema::encode_sent).collect();
         let commands: Result<Vec<_>, _> = self.within_zone(encode);
-        self.core().submit(EncodedCall::Many(commands.map_err(InvalidCall::Encoding)?), kind)
+        let call = EncodedCall::Many(commands.map_err(InvalidCall::Encoding)?);
+        self.core().submit(call.with_timeout(self.timeout), kind)
     }
 
     /// Waits for the outcome of a call. `commands` returns its commands, for the errors that carry

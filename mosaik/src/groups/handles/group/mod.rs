@@ -13,6 +13,7 @@ use tokio_util::sync::DropGuard;
 use crate::{
     groups::{
         consensus::bonds::Bonds,
+        handles::timeout::WithTimeout,
         health::event::GroupEvent,
         member::{staleness::staleness, state::MemberState, typed::TypedMember, when::When},
         replica::{config::GroupConfig, machine::StateMachine},
@@ -58,7 +59,11 @@ pub(crate) use self::{commands::CommandSender, sync::SyncFuture};
 /// ```
 #[derive(derive_more::Debug)]
 #[debug("Group {{ id: \"{}\", leader: {:?}, committed: {}, .. }}", self.id().short(), self.leader(), self.committed())]
-pub struct Group<M: StateMachine>(Arc<MemberHandle<M>>);
+pub struct Group<M: StateMachine> {
+    member: Arc<MemberHandle<M>>,
+    /// `None` for the group's timeouts.
+    timeout: Option<Duration>,
+}
 
 /// The members of a group, connected or not.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -91,15 +96,15 @@ pub(crate) struct MemberHandle<M: StateMachine> {
 
 impl<M: StateMachine> Group<M> {
     pub(crate) fn new(handle: Arc<MemberHandle<M>>) -> Self {
-        Self(handle)
+        Self { member: handle, timeout: None }
     }
 
     pub(crate) fn shared(&self) -> &Arc<TypedMember<M>> {
-        &self.0.shared
+        &self.member.shared
     }
 
     pub(crate) fn core(&self) -> &Arc<MemberState> {
-        self.0.shared.core()
+        self.member.shared.core()
     }
 
     /// Returns the group id, which derives from the key and the state machine's signature.
@@ -145,7 +150,7 @@ impl<M: StateMachine> Group<M> {
     /// Returns the conditions of the group that can be awaited.
     #[must_use]
     pub fn when(&self) -> &When {
-        self.0.shared.when()
+        self.member.shared.when()
     }
 
     /// Returns the index of the last command that is committed and applied here; zero before the
@@ -196,7 +201,13 @@ impl<M: StateMachine> Group<M> {
 
 impl<M: StateMachine> Clone for Group<M> {
     fn clone(&self) -> Self {
-        Self(self.0.clone())
+        Self { member: self.member.clone(), timeout: self.timeout }
+    }
+}
+
+impl<M: StateMachine> WithTimeout for Group<M> {
+    fn with_timeout(&self, timeout: Duration) -> Self {
+        Self { member: self.member.clone(), timeout: Some(timeout) }
     }
 }
 

@@ -56,8 +56,8 @@ impl<M: StateMachine> Group<M> {
             }
             Consistency::Weak => QueryProgress::Done(Ok(shared.query(query))),
             Consistency::Strong => {
-                let pending = strong(shared.clone(), query.clone());
-                QueryProgress::Waiting(query, SyncFuture::new(pending))
+                let pending = self.strong_query(query.clone());
+                QueryProgress::Waiting(query, pending)
             }
         };
 
@@ -74,6 +74,15 @@ impl<M: StateMachine> Group<M> {
                 false => QueryError::Offline(query),
             })
         }
+    }
+
+    fn strong_query(&self, query: M::Query) -> SyncFuture<Option<QueryResultAt<M>>> {
+        let shared = self.shared().clone();
+        let Some(limit) = self.timeout else { return SyncFuture::new(strong(shared, query)) };
+
+        SyncFuture::new(async move {
+            shared.core().repeat_read(limit, || strong(shared.clone(), query.clone())).await
+        })
     }
 
     /// Reads this member's state, like a [`Consistency::Weak`] query. Once the group has ended on

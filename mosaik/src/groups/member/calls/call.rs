@@ -1,5 +1,7 @@
 //! Calls, batches of calls, and their outcomes.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
 use super::RequestRefusal;
@@ -30,6 +32,8 @@ pub(crate) enum EncodedCall {
     Traced(Box<(Self, Bytes)>),
     /// A call that the group applies once for this key.
     Keyed(Box<(Self, CallKey)>),
+    /// A call whose handle has a timeout of its own. That is not sent.
+    Timed(Box<(Self, Duration)>),
 }
 
 impl EncodedCall {
@@ -41,12 +45,30 @@ impl EncodedCall {
         }
     }
 
+    /// Gives the call this timeout in place of the group's, if there is one.
+    pub(crate) fn with_timeout(self, timeout: Option<Duration>) -> Self {
+        match timeout {
+            Some(timeout) => Self::Timed(Box::new((self, timeout))),
+            None => self,
+        }
+    }
+
+    pub(super) fn timeout(&self) -> Option<Duration> {
+        match self {
+            Self::One(_) | Self::Many(_) => None,
+            Self::Traced(traced) => traced.0.timeout(),
+            Self::Keyed(keyed) => keyed.0.timeout(),
+            Self::Timed(timed) => Some(timed.1),
+        }
+    }
+
     pub(crate) fn commands(&self) -> &[Bytes] {
         match self {
             Self::One(command) => std::slice::from_ref(command),
             Self::Many(commands) => commands,
             Self::Traced(traced) => traced.0.commands(),
             Self::Keyed(keyed) => keyed.0.commands(),
+            Self::Timed(timed) => timed.0.commands(),
         }
     }
 
@@ -61,6 +83,7 @@ impl EncodedCall {
                 let (call, key) = &**keyed;
                 return Ok(Self::Keyed(Box::new((call.translate(down)?, *key))));
             }
+            Self::Timed(timed) => return timed.0.translate(down),
             Self::One(_) | Self::Many(_) => {}
         }
 
@@ -94,6 +117,7 @@ impl EncodedCall {
                 keyed.0.add_to(run);
                 run.key_last(&keyed.1);
             }
+            Self::Timed(timed) => timed.0.add_to(run),
         }
     }
 
@@ -111,6 +135,7 @@ impl EncodedCall {
             Self::Many(commands) => call_bytes(count, commands.iter().map(Bytes::len)),
             Self::Traced(traced) => traced.0.bytes() + trace_bytes(&traced.1),
             Self::Keyed(keyed) => keyed.0.bytes(),
+            Self::Timed(timed) => timed.0.bytes(),
         }
     }
 }

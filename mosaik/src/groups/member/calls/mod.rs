@@ -25,5 +25,6 @@ pub(crate) use self::{
     outcomes::{ClientOutcomes, select_outcomes},
     pipeline::{BatchSender, MAX_BATCH_CALLS, MAX_ENTRY_BYTES, SLOW_COMMIT, send_batches},
     queue::{Queue, SubmittedCall},
+    table::CallTable,
 };
 pub use self::{once::OnceKey, refusal::RequestRefusal};

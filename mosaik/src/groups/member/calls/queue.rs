@@ -11,7 +11,7 @@ use std::{
 use tokio::{
     runtime::Handle,
     sync::{Notify, oneshot},
-    time::{Instant, sleep, timeout_at},
+    time::{Instant, sleep, sleep_until, timeout_at},
 };
 
 use super::{
@@ -85,6 +85,8 @@ pub(crate) struct Queue {
     wake: Notify,
     /// Wakes [`Queue::next_expiry`] when a deadline is added.
     deadline_added: Notify,
+    /// Wakes [`Queue::own_expiry`] when a call with a timeout of its own is the first to expire.
+    own_deadline_added: Notify,
     /// Wakes the first waiting caller when capacity is freed.
     capacity_freed: Notify,
     /// Orders the callers that wait for capacity, so that small calls do not overtake a large one.
@@ -106,6 +108,7 @@ impl Queue {
             calls: Mutex::default(),
             wake: Notify::new(),
             deadline_added: Notify::new(),
+            own_deadline_added: Notify::new(),
             capacity_freed: Notify::new(),
             admission_order: tokio::sync::Mutex::default(),
             waiting: AtomicUsize::new(0),
@@ -127,7 +130,8 @@ impl Queue {
         if self.waiting.load(Ordering::Relaxed) > 0 && kind != Kind::Unbounded {
             return Err(call);
         }
-        self.enqueue(call, kind, deadline(limit))
+        let until = deadline(call.timeout().unwrap_or(limit));
+        self.enqueue(call, kind, until)
     }
 
     fn enqueue(
@@ -151,8 +155,12 @@ impl Queue {
         let is_first = kind.has_deadline() && calls.next_expiry().is_none();
         let is_news = !calls.has_work();
         let id = calls.push(call, kind, waiter, until);
+        let is_first_own = calls.next_own_expiry() == Some(until);
         drop(calls);
 
+        if is_first_own {
+            self.own_deadline_added.notify_one();
+        }
         if is_first {
             self.deadline_added.notify_one();
         }
@@ -171,7 +179,7 @@ impl Queue {
         kind: Kind,
         limit: Duration,
     ) -> Option<SubmittedCall> {
-        let until = deadline(limit);
+        let until = deadline(call.timeout().unwrap_or(limit));
         let _waiting = CapacityWaitGuard::new(self);
         let _head = timeout_at(until, self.admission_order.lock()).await.ok()?;
 
@@ -193,7 +201,10 @@ impl Queue {
         limit: Duration,
     ) -> Option<SubmittedCall> {
         let (waiter, outcome) = oneshot::channel();
-        let resumed = self.calls.lock().resume(id, kind, waiter, deadline(limit));
+        let mut calls = self.calls.lock();
+        let until = deadline(calls.timeout_of(id).unwrap_or(limit));
+        let resumed = calls.resume(id, kind, waiter, until);
+        drop(calls);
 
         match resumed {
             Ok(()) => {}
@@ -203,6 +214,7 @@ impl Queue {
         }
 
         self.deadline_added.notify_one();
+        self.own_deadline_added.notify_one();
         Some(SubmittedCall { queue: self.clone(), id, outcome, is_resolved: false })
     }
 
@@ -367,6 +379,22 @@ impl Queue {
                 return at;
             }
             self.deadline_added.notified().await;
+        }
+    }
+
+    /// Waits until the deadline of a call with a timeout of its own has passed. Nothing extends those.
+    pub(crate) async fn own_expiry(&self) {
+        loop {
+            let earlier = self.own_deadline_added.notified();
+            let next = self.calls.lock().next_own_expiry();
+            match next {
+                Some(at) => tokio::select! {
+                    biased;
+                    () = sleep_until(at) => return,
+                    () = earlier => {}
+                },
+                None => earlier.await,
+            }
         }
     }
 

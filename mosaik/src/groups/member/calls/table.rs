@@ -6,7 +6,8 @@
 
 use std::{
     borrow::Cow,
-    collections::{HashMap, VecDeque},
+    collections::{BTreeSet, HashMap, VecDeque},
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -92,6 +93,8 @@ pub(crate) struct CallTable<W> {
     bytes: usize,
     /// Deadlines with their call ids, in insertion order. May include answered calls.
     deadlines: VecDeque<(Instant, u64)>,
+    /// The same for calls with a timeout of their own, whose deadlines come in any order.
+    own_deadlines: BTreeSet<(Instant, u64)>,
     /// The outcomes of timed-out calls, kept for [`CallTable::resume`].
     kept_outcomes: HashMap<u64, CallOutcome>,
     format: CallFormat,
@@ -111,6 +114,7 @@ impl<W> Default for CallTable<W> {
             session: None,
             bytes: 0,
             deadlines: VecDeque::new(),
+            own_deadlines: BTreeSet::new(),
             kept_outcomes: HashMap::new(),
             format: CallFormat::default(),
             refused: Vec::new(),
@@ -169,7 +173,7 @@ impl<W> CallTable<W> {
 
         self.bytes += call.bytes();
         if kind.has_deadline() {
-            self.deadlines.push_back((until, id));
+            self.add_deadline(id, until, call.timeout().is_some());
         }
         self.unsent.push_back(OutstandingCall {
             id,
@@ -185,6 +189,14 @@ impl<W> CallTable<W> {
         });
 
         id
+    }
+
+    fn add_deadline(&mut self, id: u64, until: Instant, is_own: bool) {
+        if is_own {
+            self.own_deadlines.insert((until, id));
+        } else {
+            self.deadlines.push_back((until, id));
+        }
     }
 
     /// Returns the number of calls that were ever added.
@@ -564,6 +576,9 @@ impl<W> CallTable<W> {
         self.lowest += 1;
         self.sent_to_leader = self.sent_to_leader.saturating_sub(1);
         self.bytes -= outstanding.call.bytes();
+        if let Some(caller) = &outstanding.caller {
+            self.own_deadlines.remove(&(caller.until, outstanding.id));
+        }
         Some(outstanding)
     }
 
@@ -592,11 +607,29 @@ impl<W> CallTable<W> {
                 continue;
             }
 
-            if let Some(position) = position_of_id(&self.sent, id) {
-                notifications.extend(self.expire_sent(position, now, committed));
-            } else if let Some(position) = position_of_id(&self.unsent, id) {
-                notifications.extend(self.expire_unsent(position, now));
-            }
+            notifications.extend(self.expire_call(id, now, committed));
+        }
+    }
+
+    /// Like [`Self::expire`], for the calls with a timeout of their own.
+    pub(crate) fn expire_own(
+        &mut self,
+        now: Instant,
+        committed: Index,
+        notifications: &mut CallNotifications<W>,
+    ) {
+        while let Some(&(until, id)) = self.own_deadlines.first()
+            && until <= now
+        {
+            self.own_deadlines.pop_first();
+            notifications.extend(self.expire_call(id, now, committed));
+        }
+    }
+
+    fn expire_call(&mut self, id: u64, now: Instant, committed: Index) -> Option<(W, CallOutcome)> {
+        match position_of_id(&self.sent, id) {
+            Some(position) => self.expire_sent(position, now, committed),
+            None => self.expire_unsent(position_of_id(&self.unsent, id)?, now),
         }
     }
 
@@ -608,7 +641,7 @@ impl<W> CallTable<W> {
                 self.unsent.remove(position)
         {
             self.bytes -= call.bytes();
-            self.push(call, caller.kind, caller.waiter, now + std::time::Duration::from_secs(2));
+            self.push(call, caller.kind, caller.waiter, now + Duration::from_secs(2));
         }
     }
 
@@ -653,6 +686,16 @@ impl<W> CallTable<W> {
         self.deadlines.front().map(|(until, _)| *until)
     }
 
+    /// Like [`Self::next_expiry`], for [`Self::expire_own`].
+    pub(crate) fn next_own_expiry(&self) -> Option<Instant> {
+        self.own_deadlines.first().map(|(until, _)| *until)
+    }
+
+    /// Returns the timeout of an outstanding call, if it has one of its own.
+    pub(crate) fn timeout_of(&mut self, id: u64) -> Option<Duration> {
+        self.find(id)?.call.timeout()
+    }
+
     /// Attaches `waiter` to a call that timed out. Returns the waiter in the error if the call
     /// already has an outcome or is unknown.
     pub(crate) fn resume(
@@ -670,7 +713,8 @@ impl<W> CallTable<W> {
         outstanding.caller = Some(WaitingCaller { waiter, kind, until });
         outstanding.keeps_outcome = false;
         outstanding.is_forgotten = false;
-        self.deadlines.push_back((until, id));
+        let is_own = outstanding.call.timeout().is_some();
+        self.add_deadline(id, until, is_own);
 
         Ok(())
     }
