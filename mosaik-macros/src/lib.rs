@@ -267,7 +267,7 @@ pub fn pipeline(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | Option | Meaning |
 /// |---|---|
 /// | `"my-app"` | the network's name unless `--network` gives another; else the package's name |
-/// | `roles(api = 2, mailer)` | functions of which `--role` runs one after `main`, each with the number of nodes that are wanted; else 1. See the guide's chapter on roles |
+/// | `roles(api = 2, mailer)` | functions of which `--role` runs one after `main`, each with the number of nodes that are wanted; else 1. Beside the parameters of `main`, each can take a `RoleArgs` and the `Setup` that `main` returns. See the guide's chapter on roles |
 /// | `default_env = Args::default_env` | if no role is named: a function from `&Args` to values for `MOSAIK_*` variables that are not set |
 /// | `storage_key = fetch_key` | makes the node confidential: an `async fn` that returns its storage key in a `Result`, and may take a temporary `Network`. See the guide's chapter on confidential services |
 /// | `tags = ["matcher", TAG]` | what the node is tagged with |

@@ -46,11 +46,11 @@ fn run_with_roles(model: &Model, program: &TokenStream, main: &Ident) -> TokenSt
         [network, args, ..] => (quote!(#network), quote!(#args)),
     };
 
-    let main = start_function(model, main);
+    let main_code = exit_code(model, main);
     let roles = model.roles.iter().map(|Role { function, wanted }| {
         let name = function.unraw().to_string();
-        let start = start_function(model, function);
-        quote!((#name, #wanted, #start))
+        let exit_code = exit_code(model, function);
+        quote!(.role(#name, #wanted, #function, #exit_code))
     });
     let default_env = match &model.default_env {
         Some(function) => quote!(#function),
@@ -58,29 +58,20 @@ fn run_with_roles(model: &Model, program: &TokenStream, main: &Ident) -> TokenSt
     };
 
     quote! {
-        run_with_roles::<#network, #args>(
-            #program,
-            #private::main::RoleFunctions { main: #main, roles: &[#(#roles),*], default_env: #default_env },
-        )
+        RoleFunctions::<#network, #args, _>::new(#main, #default_env, #main_code)
+            #(#roles)*
+            .run(#program)
     }
 }
 
-/// Returns a closure that calls a function, and turns its result into an exit code.
-fn start_function(model: &Model, function: &Ident) -> TokenStream {
+/// Returns a closure that turns a function's result into an exit code.
+fn exit_code(model: &Model, function: &Ident) -> TokenStream {
     let private = model.krate.private();
 
-    // An error about the function's parameters or its result points at its name.
-    let span = Span::mixed_site().located_at(function.span());
-    let [network, args] = ["network", "args"].map(|name| Ident::new(name, span));
+    // An error about the result points at the function's name.
+    let output = Ident::new("output", Span::mixed_site().located_at(function.span()));
     let exit_code = quote_spanned!(function.span()=> exit_code());
-    quote! {
-        |#network, #args| #private::std::boxed::Box::pin(async move {
-            #private::main::Outcome::returned(
-                #private::main::RoleFunction::start(#function, #network, #args).await,
-            )
-            .#exit_code
-        })
-    }
+    quote!(|#output| #private::main::Outcome::returned(#output).#exit_code)
 }
 
 fn program(model: &Model) -> TokenStream {

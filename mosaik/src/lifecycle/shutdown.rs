@@ -84,6 +84,10 @@ impl Shutdown {
         self.0.is_announced.load(Relaxed) || self.has_started()
     }
 
+    pub(crate) fn limit(&self) -> Duration {
+        self.0.limit
+    }
+
     #[cfg(feature = "main")]
     pub(crate) fn delay(&self) -> Duration {
         self.0.delay

@@ -32,6 +32,8 @@ pub struct NetworkBuilder {
     pub(super) policies: Vec<tickets::PolicyDocument>,
     pub(super) sim: Option<SimulatedNode>,
     pub(super) is_unsampled: bool,
+    /// True if `#[mosaik::main]` waits for the node's shutdown.
+    pub(super) is_managed: bool,
 }
 
 impl NetworkBuilder {
@@ -50,12 +52,26 @@ impl NetworkBuilder {
         self
     }
 
+    /// Leaves the wait for the node's shutdown to the caller, who can then cut it short.
+    #[cfg(feature = "main")]
+    pub(crate) fn managed(mut self) -> Self {
+        self.is_managed = true;
+        self
+    }
+
     /// Sets a secret that all nodes of the network share, so that the name alone admits no peer.
     ///
     /// The network's id becomes `blake3(id ‖ secret)`. Without a secret, anyone who guesses the
     /// name can join. Use at least 16 random bytes: anyone who knows the name can test guesses.
     pub fn secret(mut self, secret: impl AsRef<[u8]>) -> Self {
         self.secret = Some(secret.as_ref().to_vec());
+        self
+    }
+
+    /// Sets the [key](Network::group_key) of groups that name none, so that not every node of the network can
+    /// join or call them. Default: the network's secret.
+    pub fn with_group_key(mut self, key: impl Into<groups::GroupKey>) -> Self {
+        self.config.group_key = Some(key.into());
         self
     }
 

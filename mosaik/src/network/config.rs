@@ -49,6 +49,8 @@ pub struct NetworkConfig {
     pub build_id: Option<String>,
     /// The validators that every peer must pass, all of them. Default: none.
     pub ticket_validators: Vec<Arc<dyn TicketValidator>>,
+    /// The [key](super::Network::group_key) of groups that name none. Default: the network's secret.
+    pub group_key: Option<groups::GroupKey>,
     /// The secrets that admit peers in place of the network's own. Default: none.
     pub rotated_secrets: Option<RotatedKeys>,
     /// The same for groups and collections, by their names. Default: none.
@@ -97,6 +99,7 @@ impl Default for NetworkConfig {
             storage: groups::Storage::Memory,
             build_id: None,
             ticket_validators: Vec::new(),
+            group_key: None,
             rotated_secrets: None,
             rotated_keys: BTreeMap::new(),
             awaited_restores: Vec::new(),

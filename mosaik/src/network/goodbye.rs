@@ -1,9 +1,16 @@
 //! The task that ends a node's start-up and later the node: it drains, takes the subsystems down from the top, and closes the socket.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{Arc, mpsc},
+    thread,
+    time::Duration,
+};
 
 use futures::future::{OptionFuture, join, join_all};
-use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
+use tokio::{
+    runtime::{Handle, RuntimeFlavor},
+    time::{Instant, sleep, sleep_until, timeout, timeout_at},
+};
 use tokio_util::sync::CancellationToken;
 
 use super::identity::DataDir;
@@ -18,6 +25,7 @@ use crate::{
     streams::Streams,
     system::tasks::Tasks,
     transport::{CloseReason, Transport},
+    util::sync::Mutex,
 };
 
 /// The pause between two requests for the report of a draining source, and the wait for its response.
@@ -41,6 +49,48 @@ pub(super) struct Goodbye {
     pub(super) transport: Transport,
     /// Unlocked only when this run can no longer send anything.
     pub(super) data_dir: Option<Arc<DataDir>>,
+    /// Its drop wakes the [`LeaveGuard`]. It is set if the program itself must keep the runtime for the shutdown.
+    pub(super) end_signal: Option<mpsc::Sender<()>>,
+}
+
+/// Begins the shutdown when the node's last `Network` is dropped.
+pub(super) struct LeaveGuard {
+    leaving: CancellationToken,
+    limit: Duration,
+    /// `None` if a drop must not wait.
+    ended: Option<Mutex<mpsc::Receiver<()>>>,
+}
+
+impl LeaveGuard {
+    /// `may_lose_runtime` is false if something else waits for the shutdown, or the node is simulated.
+    pub(super) fn new(goodbye: &mut Goodbye, may_lose_runtime: bool) -> Self {
+        let (end_signal, ended) = mpsc::channel();
+        goodbye.end_signal = may_lose_runtime.then_some(end_signal);
+
+        // Only worker threads can run the shutdown while the dropping thread waits.
+        let has_workers = Handle::try_current()
+            .is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread);
+        Self {
+            leaving: goodbye.leaving.clone(),
+            limit: goodbye.shutdown.limit(),
+            ended: (may_lose_runtime && has_workers).then(|| Mutex::new(ended)),
+        }
+    }
+}
+
+impl Drop for LeaveGuard {
+    /// When `main` returns, the runtime drops all tasks, that of the shutdown too. So a drop in `main` waits. No
+    /// task of the node runs on that thread, so the wait holds none of them up.
+    fn drop(&mut self) {
+        self.leaving.cancel();
+
+        let is_in_main =
+            thread::current().name() == Some("main") && tokio::task::try_id().is_none();
+        if is_in_main && let Some(ended) = &self.ended {
+            // Nothing is ever sent: it returns when the sender is dropped.
+            let _ = ended.lock().recv_timeout(self.limit);
+        }
+    }
 }
 
 impl Drop for Goodbye {
@@ -49,6 +99,12 @@ impl Drop for Goodbye {
         self.shutdown.start();
         if !self.tasks.token().is_cancelled() {
             // The runtime is being dropped, or this task has panicked.
+            if self.end_signal.is_some() && self.discovery.catalog().peers_count() > 0 {
+                tracing::warn!(
+                    "the node ends with its runtime, so its peers count it as crashed; call \
+                     `network.shutdown().await` before `main` returns"
+                );
+            }
             self.tasks.cancel();
             self.transport.close_links(CloseReason::Cancelled);
         }

@@ -10,10 +10,12 @@ pub mod error;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod goodbye;
+mod group_key;
 mod identity;
 mod local;
 #[cfg(feature = "tee")]
 mod policies;
+mod role_parameters;
 mod rotations;
 mod simulated;
 mod start;
@@ -28,7 +30,6 @@ mod zones;
 use std::{fmt, sync::Arc};
 
 pub use iroh::RelayMode;
-use tokio_util::sync::DropGuard;
 
 #[doc(hidden)]
 pub use self::error::NetworkError;
@@ -40,11 +41,13 @@ pub use self::{
     config::NetworkConfig,
     error::Error,
     local::LocalNode,
+    role_parameters::{RoleArgs, Setup},
     topology::{Flow, NodeRoles, Topology},
 };
 #[cfg(feature = "main")]
 pub(crate) use self::{
     confidential::{FetchError, KeySource},
+    group_key::PUBLIC_GROUP_KEY,
     identity::{read_key_file, refuse_links},
 };
 use crate::{
@@ -69,9 +72,10 @@ pub use crate::{
 /// and one LAN at once, over the internet through the DHT, and anywhere through a bootstrap node. A node
 /// that takes part in several networks has one `Network`, and one socket, for each.
 ///
-/// Dropping it ends everything that was created from it, and tells the other nodes;
-/// [`Network::shutdown`] does the same and waits until that is done. A program that ends without it
-/// may lose what it sent last.
+/// Clones share the node, so a task can own one. Dropping the last ends everything that was created from the
+/// node, and tells the other nodes; [`Network::shutdown`] does the same for all clones, and waits until that is
+/// done. So does a drop in `main` under a runtime with worker threads, since the runtime may end right after it.
+/// A node that ends with its runtime counts as crashed, may lose what it sent last, and warns.
 ///
 /// It is built in a tokio runtime, runs there, and ends with it. It and all that is created from it can
 /// be used and dropped on any thread, with or without a runtime.
@@ -86,9 +90,10 @@ pub use crate::{
 /// # Ok(())
 /// # }
 /// ```
+#[derive(Clone)]
 pub struct Network {
-    /// Begins the shutdown when the last value that [shares](Network::share) the node is dropped.
-    _leave: Arc<DropGuard>,
+    _leave: Arc<goodbye::LeaveGuard>,
+    group_key: Arc<group_key::NodeGroupKey>,
     name: Arc<str>,
     local: LocalNode,
     discovery: Discovery,
@@ -261,10 +266,10 @@ impl Network {
     /// timeout](NetworkBuilder::with_shutdown_timeout). Calls and jobs in progress are cut off, unless
     /// a [drain](Network::drain) has begun. The items of the node's pipelines get the time of a drain.
     ///
-    /// Every item whose `send` has returned reaches the connected consumers, even if they read it
-    /// later: their nodes buffer up to 32 MiB for each consumer. Delivery to a consumer is
-    /// abandoned if its node is unresponsive for 500 ms (`graceful_departure_window`; eight round
-    /// trips, and a second more with TCP lanes, if that is longer).
+    /// Items whose `send` has returned are brought to the connected consumers, even if they read them later:
+    /// their nodes buffer up to 32 MiB for each consumer. That ends after 3 s, or when all remaining consumers
+    /// have been silent for the departure window (`graceful_departure_window`, 500 ms; eight round trips, and a
+    /// second more with TCP lanes, if that is longer). Items that have not arrived by then are lost.
     ///
     /// Cancel safe: if the future is dropped, the shutdown continues in the background.
     pub async fn shutdown(self) {
@@ -287,6 +292,29 @@ impl Network {
         }
     }
 
+    /// Keeps `handles` open until the node stops. It is the whole body of a role or a `main` that only serves.
+    ///
+    /// ```
+    /// use mosaik::{Network, collections::Map};
+    ///
+    /// async fn server(network: Network) -> anyhow::Result<()> {
+    ///     network.run(Map::<String, u64>::new(&network, "scores")).await
+    /// }
+    /// ```
+    ///
+    /// # Errors
+    /// A [`GroupFailure`](crate::groups::GroupFailure) as soon as a group or collection fails that the node has
+    /// opened before this call, and the [`Error`] of [`closed`](Self::closed). They end a program, so they share
+    /// one type; `downcast_ref` tells them apart.
+    pub async fn run<T>(&self, handles: T) -> anyhow::Result<()> {
+        let _handles = handles;
+        tokio::select! {
+            biased;
+            Some(failure) = self.groups.first_failure() => Err(failure.into()),
+            closed = self.closed() => Ok(closed?),
+        }
+    }
+
     /// Like [`Network::shutdown`], but by reference. It begins when the future is first polled.
     #[doc(hidden)]
     pub fn leave(&self) -> impl Future<Output = ()> + use<> {
@@ -295,32 +323,6 @@ impl Network {
         async move {
             leaving.cancel();
             tasks.ended().await;
-        }
-    }
-
-    /// Returns another value of the same node, for the function of a role.
-    #[cfg(feature = "main")]
-    pub(crate) fn share(&self) -> Self {
-        Self {
-            _leave: self._leave.clone(),
-            name: self.name.clone(),
-            local: self.local.clone(),
-            discovery: self.discovery.clone(),
-            streams: self.streams.clone(),
-            functions: self.functions.clone(),
-            groups: self.groups.clone(),
-            pipelines: self.pipelines.clone(),
-            inspector: self.inspector.clone(),
-            admission: self.admission.clone(),
-            zones: self.zones.clone(),
-            tasks: self.tasks.clone(),
-            leaving: self.leaving.clone(),
-            shutdown: self.shutdown.clone(),
-            sim: self.sim.clone(),
-            #[cfg(feature = "tee")]
-            tee: self.tee.clone(),
-            #[cfg(feature = "prometheus")]
-            prometheus_addr: self.prometheus_addr,
         }
     }
 

@@ -10,7 +10,8 @@ use super::{
     build_id,
     config::NetworkConfig,
     error::Error,
-    goodbye::Goodbye,
+    goodbye::{Goodbye, LeaveGuard},
+    group_key::NodeGroupKey,
     identity::{DataDir, refuse_links},
     local::LocalNode,
     rotations::RotationRecord,
@@ -42,7 +43,8 @@ use crate::{
 /// Starts the node that `builder` describes; see [`NetworkBuilder::build`].
 pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
     let restart = builder.sim.is_some().then(|| NetworkBuilder { sim: None, ..builder.clone() });
-    let NetworkBuilder { config, name, secret, sim, is_unsampled, .. } = builder.clone();
+    let NetworkBuilder { config, name, secret, sim, is_unsampled, is_managed, .. } =
+        builder.clone();
     let name = name.unwrap_or_default();
     let is_secret = check_secret(secret.as_deref());
     let is_private = is_secret || config.rotated_secrets.is_some();
@@ -97,7 +99,8 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
     discovery.start_sources(sources, &node.random);
 
     // Spawn the tasks that shut the node down and report its metrics.
-    let goodbye = node.goodbye(&subsystems, &transport, &discovery, data_dir);
+    let mut goodbye = node.goodbye(&subsystems, &transport, &discovery, data_dir);
+    let leave = LeaveGuard::new(&mut goodbye, !is_managed && sim.is_none());
     node.tasks.spawn_uncancelled("network.goodbye", goodbye.run(ways.may_take_seconds()));
     if sim.is_none() && !is_unsampled {
         node.spawn_sampler(sampler, &transport, &discovery, &subsystems.zones);
@@ -112,7 +115,8 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
     let local = LocalNode::new(network_id, node.secret_key, transport);
     log_start(&local, &name, &ways, is_secret, is_private);
     Ok(Network {
-        _leave: Arc::new(node.leaving.cancel_on_drop()),
+        _leave: Arc::new(leave),
+        group_key: Arc::new(NodeGroupKey::new(node.config.group_key, secret.as_deref())),
         #[cfg(feature = "tee")]
         tee,
         name,
@@ -519,6 +523,7 @@ impl NodeContext {
             discovery: discovery.clone(),
             transport: transport.clone(),
             data_dir,
+            end_signal: None,
         }
     }
 

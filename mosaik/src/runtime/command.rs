@@ -130,6 +130,8 @@ impl NetworkFlags {
         let variable = |name: &str| -> Option<OsString> {
             match name {
                 "MOSAIK_SECRET_KEY_FILE" if is_observer => env::var_os("MOSAIK_OPERATOR_KEY_FILE"),
+                // The subcommands that need a key read it.
+                "MOSAIK_GROUP_KEY" => None,
                 _ if is_observer && OF_ONE_NODE.contains(&name) => None,
                 _ => env::var_os(name),
             }

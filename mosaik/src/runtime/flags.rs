@@ -41,6 +41,11 @@ pub(crate) struct MosaikFlags {
     )]
     pub(crate) network_secret_file: Vec<PathBuf>,
 
+    /// File with the key of groups that have none in the code; default: the network's secret [env:
+    /// MOSAIK_GROUP_KEY_FILE, or the key itself in MOSAIK_GROUP_KEY]
+    #[arg(long, id = "mosaik-group-key-file", value_name = "FILE")]
+    pub(crate) group_key_file: Option<PathBuf>,
+
     /// File with the secret that admits nodes in place of the original one, and on a second line the
     /// previous one while it still does [env: MOSAIK_ROTATED_SECRETS]
     #[arg(long, id = "mosaik-rotated-secrets", value_name = "FILE")]

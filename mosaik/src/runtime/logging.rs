@@ -2,25 +2,57 @@
 
 use std::io::{self, IsTerminal};
 
-use tracing_subscriber::EnvFilter;
+use tracing::Subscriber;
+use tracing_subscriber::{EnvFilter, Layer, Registry, prelude::*, registry::LookupSpan};
+
+#[cfg(feature = "opentelemetry")]
+use crate::trace::{OtlpError, OtlpExporter};
 
 /// Starts logging by `filter`. A program that has set up its own keeps that.
+#[cfg(any(feature = "cli", not(feature = "opentelemetry")))]
 pub(super) fn start(filter: &str) {
+    start_beside(filter, None);
+}
+
+/// Like `start`, and exports spans if the environment names a collector. The host of a confidential node must
+/// not get them, since the program's spans may have any value as a field.
+#[cfg(feature = "opentelemetry")]
+pub(super) fn start_with_traces(
+    filter: &str,
+    is_confidential: bool,
+) -> Result<Option<OtlpExporter>, OtlpError> {
+    let exporter = if is_confidential { None } else { OtlpExporter::from_env()? };
+    start_beside(filter, exporter.as_ref().map(|exporter| exporter.layer().boxed()));
+
+    if is_confidential && OtlpExporter::is_requested() {
+        tracing::warn!("the OTEL_ variables have no effect on a confidential node");
+    }
+    Ok(exporter)
+}
+
+fn start_beside(filter: &str, other: Option<Box<dyn Layer<Registry> + Send + Sync>>) {
     let (filter, wrong) = match filter.parse::<EnvFilter>() {
         Ok(filter) => (filter, None),
         Err(error) => (EnvFilter::new("info"), Some(error)),
     };
 
-    let started = tracing_subscriber::fmt()
-        .with_env_filter(filter)
+    let registry = tracing_subscriber::registry();
+    let started = match other {
+        Some(other) => registry.with(other).with(log().with_filter(filter)).try_init(),
+        // A filter for the whole subscriber costs less than one for a layer.
+        None => registry.with(log()).with(filter).try_init(),
+    };
+    if let (Ok(()), Some(error)) = (started, wrong) {
+        tracing::warn!(%error, "MOSAIK_LOG is not understood; logging at level info");
+    }
+}
+
+fn log<S: Subscriber + for<'span> LookupSpan<'span>>() -> impl Layer<S> {
+    tracing_subscriber::fmt::layer()
         .with_writer(io::stderr)
         // The report of a failed write would go to the same closed pipe, and panic.
         .log_internal_errors(false)
         .with_ansi(io::stderr().is_terminal())
-        .try_init();
-    if let (Ok(()), Some(error)) = (started, wrong) {
-        tracing::warn!(%error, "MOSAIK_LOG is not understood; logging at level info");
-    }
 }
 
 /// Returns the filter for a count of `-v` flags. Dependencies get a stricter level: they are

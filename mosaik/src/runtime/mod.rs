@@ -50,7 +50,7 @@ pub mod main {
     pub use super::{
         outcome::Outcome,
         program::Program,
-        roles::{RoleFunction, RoleFunctions, run_with_roles},
+        roles::RoleFunctions,
         start::{NoArgs, run, run_with_args, run_with_network},
         storage_key::KeyFunction,
     };

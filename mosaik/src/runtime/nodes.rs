@@ -24,7 +24,7 @@ pub(super) struct NodeStartError {
 pub(super) async fn start(mut settings: ProgramSettings) -> Result<Vec<Network>, NodeStartError> {
     let mut networks = Vec::with_capacity(settings.networks.len());
     for own in mem::take(&mut settings.networks) {
-        let started = match settings.builder(&own).build().await {
+        let started = match settings.builder(&own).managed().build().await {
             Ok(network) => {
                 #[cfg(feature = "prometheus")]
                 {

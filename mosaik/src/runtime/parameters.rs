@@ -22,7 +22,7 @@ pub enum NetworkCount {
     note = "write `async fn main(network: Network)` or `async fn main(network: Network, args: Args)`",
     note = "a program that joins several networks takes `networks: Vec<Network>`"
 )]
-pub trait MainNetwork: Sized {
+pub trait MainNetwork: Clone + 'static {
     /// The number of networks that flags may name.
     const NETWORKS: NetworkCount = NetworkCount::One;
 
@@ -31,12 +31,6 @@ pub trait MainNetwork: Sized {
 
     /// Returns the networks in the parameter.
     fn all(&self) -> &[Network];
-
-    /// Returns a value with the same nodes, for the function of a role.
-    #[must_use]
-    fn share(&self) -> Self {
-        Self::from_networks(self.all().iter().map(Network::share).collect())
-    }
 
     /// Returns the network for `Network::current`, if this parameter type shares it.
     fn shared(&self) -> Option<Arc<Network>> {

@@ -52,6 +52,10 @@ pub(super) enum StartError {
     #[error("the console is not served; see --console in --help")]
     Console(#[from] crate::console::ConsoleError),
 
+    #[cfg(feature = "opentelemetry")]
+    #[error(transparent)]
+    Traces(#[from] crate::trace::OtlpError),
+
     #[error("the local cluster could not be started")]
     Cluster(#[source] io::Error),
 
@@ -130,7 +134,10 @@ pub(super) fn block_on<T, Fut: Future<Output = Result<T, StartError>>>(
     settings: ProgramSettings,
     run: impl FnOnce(ProgramSettings) -> Fut,
 ) -> Result<T, StartError> {
+    #[cfg(not(feature = "opentelemetry"))]
     logging::start(&settings.log);
+    #[cfg(feature = "opentelemetry")]
+    let _exporter = logging::start_with_traces(&settings.log, program.storage_key.is_some())?;
     crate::system::panics::install_hook();
     for warning in &settings.warnings {
         tracing::warn!("{warning}");

@@ -42,7 +42,7 @@ where
     fn fetch(self, node: NetworkBuilder) -> BoxFuture<'static, Result<StorageKey, FetchError>> {
         Box::pin(async move {
             let node = node.build().await?;
-            let key = self(node.share()).await.map(Into::into).map_err(Into::into);
+            let key = self(node.clone()).await.map(Into::into).map_err(Into::into);
             node.shutdown().await;
             key
         })

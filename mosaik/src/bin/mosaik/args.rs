@@ -469,7 +469,8 @@ fn token_or_offset(text: &str) -> Result<u64, &'static str> {
 #[derive(Debug, clap::Args)]
 pub struct KeyArgs {
     /// File with a group's key: the text given to GroupKey::from_secret, or 64 hexadecimal digits;
-    /// may be repeated. A collection needs none, unless its id is not that of its name [env, not for
+    /// may be repeated. A group without a key in its code needs none beside the nodes' own settings. Nor
+    /// does a collection, unless its id is not that of its name [env, not for
     /// collections: the key itself in MOSAIK_GROUP_KEY]
     #[arg(long, value_name = "FILE")]
     pub key_file: Vec<PathBuf>,

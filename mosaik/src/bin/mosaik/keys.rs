@@ -14,6 +14,8 @@ use crate::{args::KeyArgs, files, observer::Observer, output::Output, select};
 pub struct GroupKeys {
     from_files: Vec<UniqueId>,
     from_variable: Option<UniqueId>,
+    /// The key that a program without one in its code would have under the same settings.
+    of_node: UniqueId,
     out: Output,
 }
 
@@ -39,6 +41,7 @@ impl GroupKeys {
                 .collect::<Result<_, _>>()?,
             out: *out,
             from_variable,
+            of_node: *observer.network.group_key().secret(),
         })
     }
 
@@ -49,7 +52,7 @@ impl GroupKeys {
         wanted: &str,
     ) -> anyhow::Result<&'a GroupOverview> {
         select::group(overview, wanted).or_else(|error| {
-            let keys = self.from_files.iter().chain(&self.from_variable);
+            let keys = self.from_files.iter().chain(&self.from_variable).chain([&self.of_node]);
             let ids = Vec::from_iter(keys.map(|key| group_id(*key, wanted)));
             match Vec::from_iter(overview.groups.iter().filter(|group| ids.contains(&group.id)))[..]
             {
@@ -59,16 +62,14 @@ impl GroupKeys {
         })
     }
 
-    /// Returns the keys that a group may have, and fails if there is none.
-    pub fn of(&self, group: &GroupOverview) -> anyhow::Result<Vec<UniqueId>> {
-        let name = select::name(&group.id, &group.name);
-        let last =
-            if group.is_collection { Some(name.as_str().into()) } else { self.from_variable };
-        let keys: Vec<_> = self.from_files.iter().copied().chain(last).collect();
-        if keys.is_empty() {
-            bail!("{} needs its key: use --key-file or MOSAIK_GROUP_KEY", group.title);
-        }
-        Ok(keys)
+    /// Returns the keys that a group may have.
+    fn of(&self, group: &GroupOverview) -> Vec<UniqueId> {
+        let last = match group.is_collection {
+            true => Some(select::name(&group.id, &group.name).as_str().into()),
+            // A wrong key shows in the group's status during a rotation, so this is tried only for want of others.
+            false => self.from_variable.or(self.from_files.is_empty().then_some(self.of_node)),
+        };
+        self.from_files.iter().copied().chain(last).collect()
     }
 
     /// Makes a request with each key in turn, until one is not refused as wrong.
@@ -77,7 +78,7 @@ impl GroupKeys {
         group: &GroupOverview,
         mut request: impl AsyncFnMut(UniqueId) -> Result<T, InspectError>,
     ) -> anyhow::Result<T> {
-        for key in self.of(group)? {
+        for key in self.of(group) {
             match request(key).await {
                 Err(InspectError::Refused(InspectRefusal::WrongKey)) => {}
                 Err(error @ InspectError::Field(_)) => return Err(anyhow!("{error} with --field")),
@@ -93,6 +94,10 @@ impl GroupKeys {
                     return Ok(outcome?);
                 }
             }
+        }
+
+        if !group.is_collection && self.from_files.is_empty() && self.from_variable.is_none() {
+            bail!("{} needs its key: use --key-file or MOSAIK_GROUP_KEY", group.title);
         }
 
         let refusal = anyhow!(InspectError::from(InspectRefusal::WrongKey));

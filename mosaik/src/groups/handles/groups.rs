@@ -5,6 +5,8 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
+use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
+
 use super::{
     builder::{self, GroupBuilder, JoinError},
     group::Group,
@@ -15,7 +17,7 @@ use super::{
 use crate::{
     discovery::Roles,
     groups::{
-        health::status::FailureCause,
+        health::status::{FailureCause, GroupFailure},
         member::state::MemberState,
         replica::{
             config::GroupConfig,
@@ -106,6 +108,17 @@ impl Groups {
     pub(crate) async fn run_startup(&self, may_find_peers_late: bool) {
         let expected = |has_opened_all| self.0.expected(has_opened_all, may_find_peers_late);
         self.0.node.readiness.run_startup(expected).await;
+    }
+
+    /// Waits until one of the present members has failed. Returns `None` if all have stopped without that.
+    pub(crate) async fn first_failure(&self) -> Option<GroupFailure> {
+        // Weak, so that a member which leaves is freed. The handle of one that fails keeps it.
+        let ends = self.0.members().into_iter().map(|member| {
+            let ended = member.tasks().token().clone().cancelled_owned();
+            let member = Arc::downgrade(&member);
+            ended.map(move |()| member.upgrade()?.failure())
+        });
+        FuturesUnordered::from_iter(ends).filter_map(std::future::ready).next().await
     }
 
     /// Returns the known leader of each group that this node is in.

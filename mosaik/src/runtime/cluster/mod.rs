@@ -37,8 +37,9 @@ use super::{
 use crate::{
     Network,
     discovery::{NodeTicket, Roles},
-    groups::Storage,
+    groups::{GroupKey, Storage},
     inspect::{RoleReport, Survey},
+    network::PUBLIC_GROUP_KEY,
 };
 
 /// The time beyond its shutdown timeout after which a node that is to stop is killed.
@@ -84,8 +85,10 @@ impl LocalCluster {
 
         // The variable alone may name a network that is in production, for the `mosaik` command.
         let is_named = defaults.iter().any(|(variable, _)| *variable == "MOSAIK_NETWORK");
+        let mut key_variable = None;
         if flags.network.is_empty() && !is_named {
             isolate(settings, &directory);
+            key_variable = choose_public_key(settings);
         }
         settings.offline = flags.offline.unwrap_or(true);
         settings.storage = Storage::Memory;
@@ -104,7 +107,10 @@ impl LocalCluster {
             program,
             roles: settings.roles.clone(),
             directory,
-            variables: shared_variables(settings, defaults),
+            variables: shared_variables(settings, defaults)
+                .into_iter()
+                .chain(key_variable)
+                .collect(),
             restarts: settings.cluster == ClusterMode::Restart,
             stop_limit: settings.shutdown_delay + settings.shutdown_timeout + STOP_MARGIN,
         })
@@ -125,7 +131,7 @@ impl LocalCluster {
         let mut has_returned = false;
 
         let served = start::serve(settings, async |networks: N| {
-            let network = networks.all()[0].share();
+            let network = networks.all()[0].clone();
             processes = self.start(networks.all(), &kill);
 
             // The parent's readiness stands for the cluster's. A role of its own may wait for it, and would
@@ -183,7 +189,7 @@ impl LocalCluster {
         ));
         #[cfg(not(feature = "console"))]
         report(format_args!(
-            "For a console, enable mosaik's feature `console`, or run: mosaik console --offline --network {name}"
+            "For a console, enable mosaik's feature `console`, or run: mosaik bootstrap --console --offline --network {name}"
         ));
 
         // Each network would ask the bootstrap nodes of all, so several rely on local discovery.
@@ -264,6 +270,16 @@ fn isolate(settings: &mut ProgramSettings, directory: &ClusterDirectory) {
     {
         settings.mdns = false;
     }
+}
+
+/// Names the key that the nodes would fall back to, so that none warns of it: only this machine reaches an
+/// isolated cluster. Returns the variable for the nodes.
+fn choose_public_key(settings: &mut ProgramSettings) -> Option<(&'static str, OsString)> {
+    if settings.group_key.is_some() || settings.networks[0].secret.is_some() {
+        return None;
+    }
+    settings.group_key = Some(GroupKey::from_secret(PUBLIC_GROUP_KEY));
+    Some(("MOSAIK_GROUP_KEY", PUBLIC_GROUP_KEY.into()))
 }
 
 /// Returns the variables that put a node into the parent's networks.

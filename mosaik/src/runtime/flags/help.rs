@@ -8,6 +8,7 @@ const HEADINGS: [(&str, &[&str]); 7] = [
         "Keys",
         &[
             "network-secret-file",
+            "group-key-file",
             "rotated-secrets",
             "rotated-keys",
             "secret-key-file",

@@ -9,6 +9,8 @@ use std::{
 
 use super::error::SettingsError;
 use crate::{
+    groups::GroupKey,
+    id::Digest,
     network::StorageKey,
     runtime::parameters::NetworkCount,
     system::text::{self, clean},
@@ -41,12 +43,13 @@ impl<F: Fn(&str) -> Option<OsString>> Env<F> {
         if is_empty
             && matches!(
                 name,
-                "MOSAIK_DATA_DIR" | "MOSAIK_ROTATED_SECRETS" | "MOSAIK_SECRET_KEY_FILE"
+                "MOSAIK_DATA_DIR"
+                    | "MOSAIK_GROUP_KEY_FILE"
+                    | "MOSAIK_ROTATED_SECRETS"
+                    | "MOSAIK_SECRET_KEY_FILE"
             )
         {
-            let warning =
-                format!("{name} is empty, and is ignored: give it its value, or unset it");
-            self.warnings.borrow_mut().push(warning);
+            self.warn_of_empty(name);
         }
 
         (!is_empty).then_some(path)
@@ -135,6 +138,28 @@ impl<F: Fn(&str) -> Option<OsString>> Env<F> {
             Some(name) => Err(SettingsError::EmptySecret { name }),
             None => Ok(None),
         }
+    }
+
+    /// Reads the group key in the file of a flag or of a variable, or else in a variable. An empty one is no
+    /// error, since programs that never use the key share their environment with the `mosaik` command.
+    pub(super) fn group_key(&self, flag: Option<&Path>) -> Result<Option<GroupKey>, SettingsError> {
+        let file = flag.map(Path::to_owned).or_else(|| self.path("MOSAIK_GROUP_KEY_FILE"));
+        let text = match file {
+            Some(file) => Some(self.secret_file(&file)?),
+            None => match self.secret("MOSAIK_GROUP_KEY", "MOSAIK_GROUP_KEY") {
+                Err(SettingsError::EmptySecret { name }) => {
+                    self.warn_of_empty(name);
+                    None
+                }
+                text => text?,
+            },
+        };
+        Ok(text.map(|text| GroupKey::new(Digest::from_secret(&text))))
+    }
+
+    fn warn_of_empty(&self, name: &str) {
+        let warning = format!("{name} is empty, and is ignored: give it its value, or unset it");
+        self.warnings.borrow_mut().push(warning);
     }
 
     /// Reads the storage key in the file of a flag, or else of the variable. If that is empty, its value has

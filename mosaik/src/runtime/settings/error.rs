@@ -73,4 +73,9 @@ pub(crate) enum SettingsError {
 
     #[error("cannot read from {} whose key the data directory holds", path.display())]
     Owner { path: PathBuf, source: io::Error },
+
+    #[error(
+        "the argument `{argument}` of the role {role} must be a flag, with a long name that `main` does not have"
+    )]
+    RoleArgument { role: &'static str, argument: String },
 }

@@ -36,7 +36,7 @@ use crate::tickets::PolicyDocument;
 use crate::{
     Network,
     discovery::{self, Bootstrap, Label, Roles},
-    groups::{self, Storage, Upgrade},
+    groups::{self, GroupKey, Storage, Upgrade},
     id::Tag,
     lifecycle::Shutdown,
     network::{AddressServer, AddressServices, KeySource, NetworkBuilder, refuse_links},
@@ -64,6 +64,7 @@ pub(crate) struct ProgramSettings {
     build_id: Option<String>,
     pub(crate) awaited_restores: Vec<String>,
     joins_only: bool,
+    pub(crate) group_key: Option<GroupKey>,
     rotated_secrets: Option<RotatedKeys>,
     rotated_keys: Vec<(String, RotatedKeys)>,
     pub(crate) relays: RelayMode,
@@ -146,6 +147,7 @@ impl ProgramSettings {
             awaited_restores: or_else(flags.await_restore, || {
                 env.list("MOSAIK_AWAIT_RESTORE", "name", parsed)
             })?,
+            group_key: env.group_key(flags.group_key_file.as_deref())?,
             rotated_secrets: flags
                 .rotated_secrets
                 .or_else(|| env.path("MOSAIK_ROTATED_SECRETS"))
@@ -279,6 +281,9 @@ impl ProgramSettings {
         }
         if let Some(id) = &self.build_id {
             builder = builder.with_build_id(id);
+        }
+        if let Some(key) = self.group_key {
+            builder = builder.with_group_key(key);
         }
         if let Some(secrets) = self.rotated_secrets {
             builder = builder.with_rotated_secrets(secrets);

@@ -188,10 +188,9 @@ impl<'a> BackupRun<'a> {
         Ok(groups)
     }
 
-    /// Asks before a freeze, unless a group lacks its quorum, any key or a writable file.
+    /// Asks before a freeze, unless a group lacks its quorum or a writable file.
     async fn confirm_freeze(&self, groups: &[(&GroupOverview, PathBuf)]) -> anyhow::Result<()> {
         for (group, path) in groups {
-            self.keys.of(group)?;
             ensure!(group.is_online, "{} has no quorum; nothing is frozen", group.title);
             if is_standard(path) {
                 ensure!(!io::stdout().is_terminal(), "a backup is no text; redirect the output");

@@ -157,7 +157,6 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
     let survey = observer.survey().await;
     let overview = observer.overview_with_notes(&survey, out);
     let group = keys.select(&overview, &args.group)?;
-    keys.of(group)?;
 
     let name = group.title.clone();
     let run = ChangeRun { observer, survey: &survey, group, name, keys: &keys, out };

@@ -75,9 +75,6 @@ pub async fn remove(
         );
     }
 
-    for (group, _) in groups.iter().filter(|(group, _)| group.reported_by.is_some()) {
-        keys.of(group)?;
-    }
     if groups.iter().any(|(_, member)| member.status != MemberStatus::Unreachable) {
         out.note(format_args!("{title} still runs, and joins again unless it is stopped"));
     }

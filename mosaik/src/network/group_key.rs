@@ -1,0 +1,93 @@
+//! Opens groups under the node's key, so that a program has none in its code.
+
+use std::sync::Once;
+
+use super::Network;
+use crate::{
+    groups::{ClientOf, Configure, Connect, GroupKey, GroupReaderOf, Observe},
+    id::Digest,
+};
+
+/// The text of the key that a node without a group key and a secret uses. It is part of the ids of stored
+/// groups, and so never changes.
+pub(crate) const PUBLIC_GROUP_KEY: &str = "public";
+
+pub(super) struct NodeGroupKey {
+    /// `None` for the public one.
+    key: Option<GroupKey>,
+    warned: Once,
+}
+
+impl NodeGroupKey {
+    /// A secret gives the key that its text would as a group key, so an operator can keep the groups when the
+    /// secret changes.
+    pub(super) fn new(given: Option<GroupKey>, network_secret: Option<&[u8]>) -> Self {
+        let of_secret = network_secret.filter(|secret| !secret.is_empty()).map(|secret| {
+            GroupKey::new(str::from_utf8(secret).map_or(Digest::hash(secret), Digest::from_secret))
+        });
+        Self { key: given.or(of_secret), warned: Once::new() }
+    }
+}
+
+impl Network {
+    /// Returns the key of the groups that [`join`](Self::join), [`client`](Self::client) and
+    /// [`reader`](Self::reader) open. Pass it wherever else a key is needed. It is the first of these:
+    ///
+    /// 1. the key of [`with_group_key`](super::NetworkBuilder::with_group_key), which `#[mosaik::main]` reads
+    ///    from `--group-key-file` or `MOSAIK_GROUP_KEY`;
+    /// 2. the network's [secret](super::NetworkBuilder::secret);
+    /// 3. the key `public`, which keeps nobody out. The node warns of that once.
+    ///
+    /// A key names its groups, so under another one they begin empty. If you add or change the secret, give
+    /// the previous key as the group key to keep them.
+    #[must_use]
+    pub fn group_key(&self) -> GroupKey {
+        self.group_key.key.unwrap_or_else(|| {
+            self.group_key.warned.call_once(|| {
+                tracing::warn!(
+                    "groups use the key `{PUBLIC_GROUP_KEY}`, so any node that finds this network can join them; \
+                     before they hold data, give all nodes a network secret or a group key"
+                );
+            });
+            GroupKey::new(Digest::from_secret(PUBLIC_GROUP_KEY))
+        })
+    }
+
+    /// Joins the group of a `#[group_state]` as a member, under the node's [key](Self::group_key).
+    ///
+    /// ```
+    /// #[mosaik::group_state("docs.counter", quorum = 3)]
+    /// #[derive(Clone, Default)]
+    /// struct Counter(u64);
+    ///
+    /// #[mosaik::group_state]
+    /// impl Counter {
+    ///     pub fn add(&mut self, by: u64) {
+    ///         self.0 += by;
+    ///     }
+    /// }
+    ///
+    /// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+    /// let counter = network.join::<Counter>();
+    /// counter.when().online().await;
+    /// counter.add(5).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    #[must_use = "the group is left when its last handle is dropped"]
+    pub fn join<M: Configure + Default>(&self) -> M::Handle {
+        M::join_as(self, self.group_key(), |builder| builder)
+    }
+
+    /// Like [`join`](Self::join), as a [client](crate::groups::Client), which holds no state.
+    #[must_use]
+    pub fn client<M: Connect>(&self) -> ClientOf<M> {
+        M::client(self, self.group_key())
+    }
+
+    /// Like [`join`](Self::join), as a [reader](crate::groups::GroupReader), which never votes.
+    #[must_use = "the group is left when its last handle is dropped"]
+    pub fn reader<M: Observe + Default>(&self) -> GroupReaderOf<M> {
+        M::reader(self, self.group_key())
+    }
+}

@@ -1,0 +1,175 @@
+//! Sends spans to an OpenTelemetry collector.
+
+use std::{collections::HashMap, env, error::Error, thread, time::Duration};
+
+use opentelemetry::{propagation::TextMapPropagator, trace::TracerProvider};
+use opentelemetry_otlp::{SpanExporter, WithHttpConfig};
+use opentelemetry_sdk::{propagation::TraceContextPropagator, trace::SdkTracerProvider};
+use tokio_rustls::rustls::{
+    ClientConfig, RootCertStore,
+    pki_types::{CertificateDer, pem::PemObject},
+};
+use tracing::{Level, Span, Subscriber, level_filters::LevelFilter};
+use tracing_opentelemetry::OpenTelemetrySpanExt;
+use tracing_subscriber::{Layer, filter::Targets, registry::LookupSpan};
+
+use super::{Propagator, TraceContext, set_propagator};
+use crate::system::text::{clean, switch};
+
+/// The timeout of an export that the specification names as the default.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The wait for the last spans. After a shutdown of 9 s it still fits into the 10 s of `docker stop`.
+const LAST_EXPORT: Duration = Duration::from_millis(900);
+
+/// The prefixes of mosaik's targets and those of its dependencies. Their spans last as long as a task or a
+/// connection, and so belong to no request. The exporter's own would each cause another export.
+const UNEXPORTED: &str = "mosaik:: h2:: hickory_ hyper:: hyper_util:: iroh:: iroh_ mainline:: net_report \
+    netwatch:: noq:: noq_ openraft:: opentelemetry portmapper:: qmux:: reqwest::";
+
+type BoxedError = Box<dyn Error + Send + Sync>;
+
+/// The [`Propagator`] for a program that has set up `tracing-opentelemetry` 0.34 by itself. [`OtlpExporter`]
+/// installs it.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct OpenTelemetry;
+
+impl Propagator for OpenTelemetry {
+    fn context_of(&self, span: &Span) -> Option<TraceContext> {
+        let mut headers = HashMap::new();
+        TraceContextPropagator::new().inject_context(&span.context(), &mut headers);
+        TraceContext::from_headers(&headers)
+    }
+
+    fn set_parent(&self, span: &Span, parent: &TraceContext) {
+        // It fails only if OpenTelemetry does not record the span.
+        let _ = span.set_parent(TraceContextPropagator::new().extract(&parent.to_headers()));
+    }
+}
+
+/// The `OTEL_*` variables name a collector, and the export to it cannot start.
+#[derive(Debug, thiserror::Error)]
+#[error("traces cannot be exported; correct the OTEL_ variables, or set OTEL_SDK_DISABLED=true")]
+pub struct OtlpError(#[source] BoxedError);
+
+/// Sends spans to a collector by OTLP over HTTP. `#[mosaik::main]` sets it up by itself. A program with its own
+/// subscriber adds the [layer](Self::layer):
+///
+/// ```no_run
+/// use mosaik::trace::OtlpExporter;
+/// use tracing_subscriber::prelude::*;
+///
+/// # fn main() -> anyhow::Result<()> {
+/// let exporter = OtlpExporter::from_env()?;
+/// tracing_subscriber::registry().with(exporter.as_ref().map(OtlpExporter::layer)).init();
+/// # Ok(())
+/// # }
+/// ```
+///
+/// Keep it until the program ends. Its drop sends the last spans, and blocks for up to a second.
+#[derive(Debug)]
+pub struct OtlpExporter(SdkTracerProvider);
+
+impl OtlpExporter {
+    /// Starts the export that the standard variables describe, and installs the [`OpenTelemetry`] propagator
+    /// unless the process has one. Returns `None` if neither `OTEL_EXPORTER_OTLP_ENDPOINT` nor
+    /// `OTEL_EXPORTER_OTLP_TRACES_ENDPOINT` is set, or with `OTEL_SDK_DISABLED=true` or
+    /// `OTEL_TRACES_EXPORTER=none`.
+    ///
+    /// The service's name, its attributes, the sampler, headers, the timeout and batching have their usual
+    /// variables. HTTPS trusts the public authorities, and those in `OTEL_EXPORTER_OTLP_CERTIFICATE`.
+    ///
+    /// # Errors
+    /// If a variable is invalid, or asks for gRPC, JSON or compression.
+    pub fn from_env() -> Result<Option<Self>, OtlpError> {
+        if !Self::is_requested() {
+            return Ok(None);
+        }
+
+        // The blocking client has a runtime of its own, and cannot be built inside another.
+        let exporter = thread::spawn(span_exporter).join();
+        let exporter = exporter.unwrap_or_else(|_| Err("the exporter has panicked".into()));
+        let provider =
+            SdkTracerProvider::builder().with_batch_exporter(exporter.map_err(OtlpError)?);
+
+        // A propagator that the program has set stays.
+        let _ = set_propagator(OpenTelemetry);
+        Ok(Some(Self(provider.build())))
+    }
+
+    pub(crate) fn is_requested() -> bool {
+        otlp_variable("ENDPOINT").is_some()
+            && variable("OTEL_SDK_DISABLED").is_none_or(|text| switch(&text) != Ok(true))
+            && variable("OTEL_TRACES_EXPORTER")
+                .is_none_or(|text| !text.eq_ignore_ascii_case("none"))
+    }
+
+    /// Returns the layer that records the program's spans from the level `info`, and mosaik's
+    /// [spans of requests](crate::guide::tracing#reading-the-spans). Give the subscriber's other layers filters
+    /// of their own, since a global one would apply to this layer too.
+    pub fn layer<S: Subscriber + for<'span> LookupSpan<'span>>(&self) -> impl Layer<S> + use<S> {
+        let filter = Targets::new()
+            .with_default(Level::INFO)
+            .with_targets(UNEXPORTED.split(' ').map(|target| (target, LevelFilter::OFF)))
+            .with_target("mosaik::trace", Level::DEBUG);
+        tracing_opentelemetry::layer().with_tracer(self.0.tracer("mosaik")).with_filter(filter)
+    }
+}
+
+impl Drop for OtlpExporter {
+    fn drop(&mut self) {
+        if let Err(error) = self.0.shutdown_with_timeout(LAST_EXPORT) {
+            tracing::warn!(%error, "the last spans were not exported; check that the collector runs");
+        }
+    }
+}
+
+fn span_exporter() -> Result<SpanExporter, BoxedError> {
+    if let Some(protocol) = otlp_variable("PROTOCOL").filter(|name| name != "http/protobuf") {
+        return Err(format!(
+            "the protocol {protocol} is not supported; use http/protobuf, usually at port 4318"
+        )
+        .into());
+    }
+
+    let timeout = match otlp_variable("TIMEOUT") {
+        Some(text) => {
+            Duration::from_millis(text.parse().or(Err("the timeout is no number of milliseconds"))?)
+        }
+        None => DEFAULT_TIMEOUT,
+    };
+
+    // The exporter's own client would need a provider of cryptography to be installed for the whole process.
+    let tls = ClientConfig::builder_with_provider(iroh::tls::default_provider())
+        .with_safe_default_protocol_versions()?
+        .with_root_certificates(trusted_roots()?)
+        .with_no_client_auth();
+    let client = reqwest::blocking::Client::builder()
+        .tls_backend_preconfigured(tls)
+        .timeout(timeout)
+        .build()?;
+
+    Ok(SpanExporter::builder().with_http().with_http_client(client).build()?)
+}
+
+fn trusted_roots() -> Result<RootCertStore, BoxedError> {
+    let mut roots = RootCertStore::from_iter(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
+    let Some(path) = otlp_variable("CERTIFICATE") else { return Ok(roots) };
+
+    let pem = crate::system::text::read_file(path.as_ref())
+        .map_err(|error| format!("cannot read {path}: {error}"))?;
+    let certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).filter_map(Result::ok);
+    match roots.add_parsable_certificates(certificates) {
+        (0, _) => Err(format!("{path} holds no certificate in PEM").into()),
+        _ => Ok(roots),
+    }
+}
+
+/// Reads a setting of the exporter. Its variable for traces wins over the general one.
+fn otlp_variable(setting: &str) -> Option<String> {
+    variable(&format!("OTEL_EXPORTER_OTLP_TRACES_{setting}"))
+        .or_else(|| variable(&format!("OTEL_EXPORTER_OTLP_{setting}")))
+}
+
+fn variable(name: &str) -> Option<String> {
+    Some(clean(&env::var(name).ok()?).to_owned()).filter(|text| !text.is_empty())
+}
