@@ -22,6 +22,8 @@
 //! Unless it is [on disk](crate::guide::storage), a collection lives in the memory of its writers.
 //! If one of two writers is killed, the other reports a [`CollectionEvent`], and
 //! [writes again](crate::guide::quorums) after 15 s. See the [guide](crate::guide::collections).
+//!
+//! The names of the submodules can also be imported from here.
 
 #![allow(clippy::type_complexity, reason = "futures say in full what they resolve to")]
 
@@ -52,11 +54,22 @@ pub use self::{
 
 #[expect(deprecated)]
 pub use self::store::config::SyncConfig;
+pub use self::{
+    handles::client::CollectionClient,
+    kinds::{
+        cell::Cell, locks::Locks, map::Map, once::Once, queue::PriorityQueue, set::Set,
+        topic::Topic, vec::Vec, work::WorkQueue,
+    },
+    store::{TxError, config::CollectionConfig},
+    types::{error::Error, version::Version},
+};
 pub(crate) use self::{handles::collection::collection_formats, kinds::names::roles_of};
+// The documentation shows these in the modules below.
+#[doc(hidden)]
 pub use self::{
     handles::{
         changes::{Change, Changes, Lagged},
-        client::{CollectionClient, ConnectStruct, Writes},
+        client::{ConnectStruct, Writes},
         define::{
             CollectionDef, CollectionFromDef, CollectionReader, CollectionWriter, ReaderDef,
             ReaderOf, WriterDef, WriterOf,
@@ -64,39 +77,134 @@ pub use self::{
         extend::Extending,
     },
     kinds::{
-        cell::{Cell, CellChange, CellCommand, CellReader, CellState, CellTx, CellWriter},
-        locks::{LockChange, LockCommand, LockError, LockGuard, LockState, LockTx, Locks},
+        cell::{CellChange, CellCommand, CellReader, CellState, CellTx, CellWriter},
+        locks::{LockChange, LockCommand, LockError, LockGuard, LockState, LockTx},
         map::{
-            Map, MapChange, MapCommand, MapEntry, MapIter, MapKeys, MapReader, MapState, MapTx,
+            MapChange, MapCommand, MapEntry, MapIter, MapKeys, MapReader, MapState, MapTx,
             MapValues, MapWriter,
         },
-        once::{Once, OnceChange, OnceCommand, OnceReader, OnceState, OnceTx, OnceWriter},
+        once::{OnceChange, OnceCommand, OnceReader, OnceState, OnceTx, OnceWriter},
         queue::{
-            BoundedPriorityQueue, PriorityQueue, PriorityQueueReader, PriorityQueueWriter,
-            QueueChange, QueueCommand, QueueIter, QueueRange, QueueState, QueueTx,
-            UnboundedPriorityQueue,
+            BoundedPriorityQueue, PriorityQueueReader, PriorityQueueWriter, QueueChange,
+            QueueCommand, QueueIter, QueueRange, QueueState, QueueTx, UnboundedPriorityQueue,
         },
-        set::{Set, SetChange, SetCommand, SetIter, SetReader, SetState, SetTx, SetWriter},
-        topic::{Topic, TopicChange, TopicCommand, TopicState, TopicTx},
-        vec::{Vec, VecChange, VecCommand, VecIter, VecReader, VecState, VecTx, VecWriter},
+        set::{SetChange, SetCommand, SetIter, SetReader, SetState, SetTx, SetWriter},
+        topic::{TopicChange, TopicCommand, TopicState, TopicTx},
+        vec::{VecChange, VecCommand, VecIter, VecReader, VecState, VecTx, VecWriter},
         work::{
-            Job, JobOptions, WorkChange, WorkCommand, WorkCounts, WorkQueue, WorkQueueReader,
-            WorkQueueWriter, WorkState, WorkTx,
+            Job, JobOptions, WorkChange, WorkCommand, WorkCounts, WorkQueueReader, WorkQueueWriter,
+            WorkState, WorkTx,
         },
     },
     store::{
-        Abort, Transaction, TxCore, TxError,
+        Abort, Transaction, TxCore,
         bookmark::{Bookmark, BookmarkError},
-        config::CollectionConfig,
         when::When,
         writing::Writing,
     },
     types::{
         command::Command,
-        error::Error,
         events::{CollectionEvent, CollectionEvents},
         value::{Key, OrderedKey, Value},
-        version::Version,
     },
 };
 pub use crate::id::UniqueId as StoreId;
+
+/// Writes as values and as futures, and positions that outlast a restore.
+pub mod writes {
+    pub use super::{
+        handles::{client::Writes, extend::Extending},
+        kinds::{
+            cell::CellCommand,
+            locks::LockCommand,
+            map::{MapCommand, MapEntry},
+            once::OnceCommand,
+            queue::QueueCommand,
+            set::SetCommand,
+            topic::TopicCommand,
+            vec::VecCommand,
+            work::WorkCommand,
+        },
+        store::{
+            bookmark::{Bookmark, BookmarkError},
+            writing::Writing,
+        },
+        types::command::Command,
+    };
+}
+
+/// The transactions of a replicated struct, and their views of its fields.
+pub mod transactions {
+    pub use super::{
+        kinds::{
+            cell::CellTx, locks::LockTx, map::MapTx, once::OnceTx, queue::QueueTx, set::SetTx,
+            topic::TopicTx, vec::VecTx, work::WorkTx,
+        },
+        store::{Abort, Transaction, TxCore},
+    };
+}
+
+/// Conditions, events and streams of changes.
+pub mod observing {
+    pub use super::{
+        handles::changes::{Change, Changes, Lagged},
+        kinds::{
+            cell::CellChange, locks::LockChange, map::MapChange, once::OnceChange,
+            queue::QueueChange, set::SetChange, topic::TopicChange, vec::VecChange,
+            work::WorkChange,
+        },
+        store::when::When,
+        types::events::{CollectionEvent, CollectionEvents},
+    };
+}
+
+/// The contents of a collection at one version, their iterators, and the bounds on elements.
+pub mod contents {
+    pub use super::{
+        kinds::{
+            cell::CellState,
+            locks::LockState,
+            map::{MapIter, MapKeys, MapState, MapValues},
+            once::OnceState,
+            queue::{QueueIter, QueueRange, QueueState},
+            set::{SetIter, SetState},
+            topic::TopicState,
+            vec::{VecIter, VecState},
+            work::WorkState,
+        },
+        types::value::{Key, OrderedKey, Value},
+    };
+}
+
+/// The jobs of a [`WorkQueue`] and the guards of [`Locks`].
+pub mod leases {
+    pub use super::kinds::{
+        locks::{LockError, LockGuard},
+        work::{Job, JobOptions, WorkCounts},
+    };
+}
+
+/// Declarations of collections, and aliases for their handles.
+pub mod declaring {
+    pub use super::{
+        handles::{
+            client::ConnectStruct,
+            define::{
+                CollectionDef, CollectionFromDef, CollectionReader, CollectionWriter, ReaderDef,
+                ReaderOf, WriterDef, WriterOf,
+            },
+        },
+        kinds::{
+            cell::{CellReader, CellWriter},
+            map::{MapReader, MapWriter},
+            once::{OnceReader, OnceWriter},
+            queue::{
+                BoundedPriorityQueue, PriorityQueueReader, PriorityQueueWriter,
+                UnboundedPriorityQueue,
+            },
+            set::{SetReader, SetWriter},
+            vec::{VecReader, VecWriter},
+            work::{WorkQueueReader, WorkQueueWriter},
+        },
+    };
+}

@@ -1,4 +1,4 @@
-//! Keeps the members of a node's groups on disk. `docs/formats.md` describes the files.
+//! Keeps the members of a node's groups on disk. `contributing/formats.md` describes the files.
 //!
 //! All groups share one write-ahead log, so one fsync serves them all. It is read only when the
 //! node starts: snapshots bound each Raft log, which therefore stays in memory as well.
