@@ -13,8 +13,7 @@ import { findChromium, launchChromium, openConsole, until, within } from "./harn
 const ROLES = { ingress: 2, validator: 2, sequencer: 3, replica: 2 };
 const FLOWS = [
 	["pipeline", "rollup.admit: ingress to validator"],
-	["pipeline", "rollup.admit: validator to sequencer"],
-	["client", "rollup.chain: ingress to sequencer"],
+	["pipeline", "rollup.admit: ingress to sequencer"],
 	["reader", "rollup.chain: sequencer to replica"],
 ];
 
@@ -63,6 +62,11 @@ try {
 	}
 	await until(page, "no other flow is drawn", async () => (await page.locator(".flow").count()) === FLOWS.length);
 	assert.deepEqual(await page.locator(".role > b").allTextContents(), Object.keys(ROLES));
+	await until(page, "both steps of the pipeline have the rate of the two sources", async () => {
+		const labels = await page.locator(".flow[data-flow=pipeline]").allInnerTexts();
+		const [first, second] = labels.map((label) => Number(/([\d.]+)\/s/.exec(label)?.[1]));
+		return first === second && Math.abs(first - 40) < 2;
+	});
 	if (picture) await page.locator(".canvas").screenshot({ path: picture });
 
 	process.kill(pids.get("validator-1"), "SIGKILL");

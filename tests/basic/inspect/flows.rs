@@ -109,10 +109,9 @@ fn each_flow_has_the_rate_of_its_own_step() {
         let expected = [
             "billing > board: reader flows.bill 5",
             "billing > mailer: outbox flows.bill 5",
-            "gateway > billing: client flows.bill 5",
+            "gateway > billing: pipeline flows.charge 5",
             "gateway > pool: pipeline flows.charge 10",
             "mailer > billing: client flows.bill 0",
-            "pool > billing: pipeline flows.charge 5",
             "sensor > gateway: stream flows.reading 10",
         ];
         assert_eq!(measure(&nodes).await, expected);

@@ -46,7 +46,8 @@ pub enum FlowKind {
     Stream,
     /// Calls from callers to handlers.
     Call,
-    /// The items that have finished one step of a pipeline's path.
+    /// The items that one step of a pipeline has finished. Each step gets them from the source, to which a
+    /// stage's results return.
     Pipeline,
     /// Commands and queries from clients to the members of their group.
     Client,
@@ -247,13 +248,10 @@ fn add_pipelines<'a>(
         let end =
             pipeline.group.iter().map(|(id, _)| roles.groups.get(id).map(|(_, members)| members));
 
-        // A step without nodes interrupts the path.
-        let mut from = Some(source);
         for (to, (_, _, rate)) in stages.chain(end).zip(rates) {
-            if let (Some(from), Some(to)) = (from, to) {
-                table.add(from, to, FlowKind::Pipeline, &pipeline.name, rate);
+            if let Some(to) = to {
+                table.add(source, to, FlowKind::Pipeline, &pipeline.name, rate);
             }
-            from = to;
         }
     }
 }
@@ -277,7 +275,11 @@ fn add_groups<'a>(
 
     for ((group, kind), count, rate) in counters {
         let Some((name, members)) = roles.groups.get(&group) else { continue };
+        let mut ends =
+            reports.latest.pipelines.iter().filter_map(|pipeline| pipeline.group.as_ref());
         match kind {
+            // A source's commands are its pipeline's flow, as are its calls of the stages.
+            FlowKind::Client if ends.any(|(end, _)| *end == group) => {}
             FlowKind::Client => table.add(own, members, kind, name, rate),
             FlowKind::Outbox if count == 0 => {}
             _ => table.add(members, own, kind, name, rate),
