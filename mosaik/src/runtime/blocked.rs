@@ -32,7 +32,10 @@ pub(super) fn watch(
         };
 
         sleep(DROPPED_WITHIN).await;
-        tracing::warn!("the program's main function blocks its thread: leaving without it");
+        tracing::warn!(
+            "the program's main function blocks its thread: leaving without it; \
+            move blocking work to `spawn_blocking`"
+        );
         select! {
             () = leave, if !is_hurried => {}
             () = signals.second(), if !is_hurried => {}

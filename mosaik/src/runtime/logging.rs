@@ -43,7 +43,8 @@ fn start_beside(filter: &str, other: Option<Box<dyn Layer<Registry> + Send + Syn
         None => registry.with(log()).with(filter).try_init(),
     };
     if let (Ok(()), Some(error)) = (started, wrong) {
-        tracing::warn!(%error, "MOSAIK_LOG is not understood; logging at level info");
+        tracing::warn!(%error, "MOSAIK_LOG is not understood; logging at level info. \
+            Correct the filter");
     }
 }
 

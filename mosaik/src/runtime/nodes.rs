@@ -65,7 +65,10 @@ pub(super) fn leave(networks: &[Network]) -> impl Future<Output = ()> + use<> {
         let shutdown = network.shutdown_state().clone();
         async move {
             if timeout_at(shutdown.start_leaving(), left).await.is_err() {
-                tracing::warn!("the node did not leave \"{name}\" within its --shutdown-timeout");
+                tracing::warn!(
+                    "the node did not leave \"{name}\" within its --shutdown-timeout; \
+                    raise it, or end long calls when `drain_guard().started()` resolves"
+                );
             }
         }
     });

@@ -24,7 +24,8 @@ impl Notifier {
         match Self::connect(&address) {
             Ok(notifier) => Some(notifier),
             Err(error) => {
-                tracing::warn!(%error, "systemd cannot be notified at {}", address.display());
+                tracing::warn!(%error, "systemd cannot be notified at {}; \
+                    check NOTIFY_SOCKET", address.display());
                 None
             }
         }
@@ -52,7 +53,8 @@ impl Notifier {
                 let running = all.iter().filter(|(_, shutdown)| !shutdown.is_announced());
                 let running: Vec<_> = running.map(|(readiness, _)| readiness).collect();
                 if let Err(error) = self.0.send(message(&running).as_bytes()) {
-                    tracing::warn!(%error, "systemd cannot be notified");
+                    tracing::warn!(%error, "systemd cannot be notified; \
+                        check NOTIFY_SOCKET, and the unit's `Type=notify`");
                 }
 
                 // Cannot fail: `all` owns the senders.

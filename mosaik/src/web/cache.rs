@@ -300,7 +300,9 @@ impl<T: StateMachineMessage> EventCache<T> {
             let config = self.outbox.core().config();
             let name = &config.title.name;
             let reason = if config.zone.is_some() { WITHHELD } else { &reason };
-            tracing::warn!(%offset, reason, "an item of {name} cannot be sent as an event; browsers get a `reset`");
+            tracing::warn!(%offset, reason, "an item of {name} cannot be sent as an event; browsers get a `reset`. \
+                Upgrade this program if it cannot decode the item, or else fix the closure of \
+                `with_view`");
         }
         Ok(page)
     }

@@ -192,7 +192,8 @@ pub(crate) fn follow(core: Arc<MemberState>, store: DiskStore) -> impl Future<Ou
                 None => progress.scrubbed_us = due_us,
                 Some(_) if error == progress.error => {}
                 Some(error) => {
-                    tracing::warn!(group = %core.config().id.fmt_short(), %error, "{} cannot scrub its files yet", core.config().title.name)
+                    tracing::warn!(group = %core.config().id.fmt_short(), %error, "{} cannot scrub its files yet; \
+                        it goes on once you fix the cause", core.config().title.name)
                 }
             }
 

@@ -264,7 +264,8 @@ impl<'g> GroupBuilder<'g> {
                 && declared.storage.is_some_and(|storage| storage != groups.0.node.storage)
             {
                 tracing::warn!(
-                    "group {name} has the node's storage, not the declared one, since it is joined through the builder; choose one with `with_storage`"
+                    "group {name} has the node's storage, not the declared one, since it is joined through the builder; choose one with `with_storage`, \
+                    as the other members do"
                 );
             }
             options.add_declared(declared);
@@ -550,7 +551,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
 fn log_failed_join(config: &GroupConfig, error: &JoinError) {
     let group = config.id.fmt_short();
     let name = &config.title.name;
-    tracing::error!(%group, %error, "cannot join the {name}");
+    tracing::error!(%group, %error, "cannot join the {name}; fix the cause, and join again");
 }
 
 /// Warns once for each type of machine.

@@ -64,7 +64,8 @@ impl Groups {
         if named.is_none() && is_barred && self.0.node.storage == Storage::Disk {
             tracing::warn!(
                 "a group in a trust zone stays in memory, although the node's storage is the disk; only a \
-                confidential node stores it"
+                confidential node stores it. \
+                Make the node confidential, or declare the group with `storage = \"memory\"`"
             );
             return Storage::Memory;
         }

@@ -276,7 +276,8 @@ impl FencingToken {
         let ahead = Duration::from_millis((self.0 >> TERM_BITS).saturating_sub(date_ms));
         if ahead > MAX_SLEWED {
             let config = core.config();
-            tracing::warn!(group = %config.id.fmt_short(), seconds = ahead.as_secs(), "{} was founded under a clock that was ahead; a restore would lower its leaders' fencing tokens", config.title.name);
+            tracing::warn!(group = %config.id.fmt_short(), seconds = ahead.as_secs(), "{} was founded under a clock that was ahead; a restore would lower its leaders' fencing tokens. \
+                If you restore it before that date, reset the systems that compare them", config.title.name);
         }
     }
 

@@ -197,7 +197,8 @@ impl GroupClock {
         let jump = running.map_or(Duration::ZERO, |running| time.saturating_sub(running));
         if jump > MAX_SLEWED {
             let config = core.config();
-            tracing::warn!(group = %config.id.fmt_short(), seconds = jump.as_secs(), "{} follows a jump of most of its clocks, and all that was due by then expires", config.title.name);
+            tracing::warn!(group = %config.id.fmt_short(), seconds = jump.as_secs(), "{} follows a jump of most of its clocks, and all that was due by then expires; \
+                if the clocks are wrong, correct them and run `mosaik groups reset-time`", config.title.name);
         }
 
         (time, Some(clocks))

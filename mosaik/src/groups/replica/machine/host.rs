@@ -69,7 +69,8 @@ impl<M: StateMachine> FrozenMachine for FrozenState<M> {
                 Err(panic) => panic,
             };
 
-        tracing::error!(%error, "`rebuild` has failed, so the merge goes on without it");
+        tracing::error!(%error, "`rebuild` has failed, so the merge goes on without it; \
+            fix it, and submit the dropped calls again");
         None
     }
 }

@@ -400,7 +400,8 @@ impl NamedSubscriber {
             } else {
                 "it and all later ones come again after a restart"
             };
-            tracing::warn!(group = %config.id.fmt_short(), subscriber = self.name, %offset, "an item of {} was dropped without `done`; {effect}", config.title.name);
+            tracing::warn!(group = %config.id.fmt_short(), subscriber = self.name, %offset, "an item of {} was dropped without `done`; {effect}. \
+                Call `done` on each item, or skip this one with `mosaik cursors --move-to`", config.title.name);
         }
         retries
     }
@@ -414,7 +415,8 @@ impl NamedSubscriber {
     ) -> Result<(), OutboxError> {
         let work = self.admit(core).await?;
         let config = core.config();
-        tracing::warn!(group = %config.id.fmt_short(), subscriber = self.name, lost, "{} has trimmed items before this subscriber got them", config.title.name);
+        tracing::warn!(group = %config.id.fmt_short(), subscriber = self.name, lost, "{} has trimmed items before this subscriber got them; \
+            raise the outbox's `keep`, or name the subscriber in `until_done`", config.title.name);
         self.cursor.skip_to(until, work)?;
         // The loss matters more than a failed write, which the next poll reports.
         let _ = self.cursor.marks.flush(core.limit()).await;
@@ -512,7 +514,8 @@ impl<T: StateMachineMessage> OutboxReader<T> {
             // After a restore, the position says nothing about the items that are done.
             (Some(ClaimStatus::Unclaimed), Some(named)) => {
                 let config = self.outbox.reads.core.config();
-                tracing::warn!(group = %config.id.fmt_short(), subscriber = named.name, "{} was restored, or has lost this subscriber's cursor; items may come again", config.title.name);
+                tracing::warn!(group = %config.id.fmt_short(), subscriber = named.name, "{} was restored, or has lost this subscriber's cursor; items may come again. \
+                    Stop a subscriber before you delete its cursor", config.title.name);
                 named.cursor.begin(NO_HOLDER);
                 named.holder = None;
                 return Ok(());
