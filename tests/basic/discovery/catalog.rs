@@ -80,6 +80,27 @@ async fn unsigned_entries_come_and_go_without_events() {
     assert_no_events(&mut events);
 }
 
+#[mosaik::network_test(sim, seed = 1)]
+async fn fed_own_record_is_applied_and_announced(nodes: [mosaik::Network; 2]) {
+    let [node, peer] = &nodes;
+    let tagged = |tag: &str| {
+        let record = node.discovery().me().into_unsigned().add_tags(tag);
+        record.sign(node.local().secret_key()).unwrap()
+    };
+
+    let stale = tagged("stale");
+    for tag in ["a", "b"] {
+        assert!(node.discovery().feed(tagged(tag)));
+        tokio::time::sleep(mosaik_tests::secs(1)).await;
+    }
+    assert!(!node.discovery().feed(stale), "it would remove the later tags");
+    tokio::time::sleep(mosaik_tests::secs(60)).await;
+
+    let catalog = peer.discovery().catalog();
+    assert_eq!(catalog.get(&node.local().id()).unwrap().tags(), &["a".into(), "b".into()].into());
+    assert!(futures::FutureExt::now_or_never(node.closed()).is_none());
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn local_node_cannot_be_put_into_its_own_catalog() {
     let [a, ..] = strangers().await;

@@ -7,6 +7,7 @@ mod collections;
 mod detours;
 mod events;
 mod http;
+mod keys;
 mod large;
 mod locks;
 mod once;
@@ -17,8 +18,10 @@ mod reads;
 mod restores;
 mod stored;
 mod subscribers;
+mod timeouts;
 mod timers;
 mod topics;
+mod until_done;
 mod upgrades;
 
 use std::time::Duration;

@@ -70,7 +70,7 @@ macro_rules! version {
             pub struct Bank {
                 books: Books,
                 imported: Offset,
-                #[outbox]
+                #[outbox(until_done = "mailer")]
                 mail: Outbox<u64>,
                 $($field)*
             }

@@ -7,7 +7,7 @@ use futures::{FutureExt, StreamExt, TryStreamExt};
 use mosaik::{
     Bytes, Network,
     collections::{CollectionClient, CollectionConfig, LockGuard, Locks, Map, Topic},
-    groups::{ClientOf, Configure, Storage},
+    groups::{ClientOf, Configure, Storage, WithTimeout},
     network::{Readiness, Roles},
     pipelines::{ItemError, Pipeline},
     streams::{Consumer, Producer},
@@ -130,6 +130,7 @@ impl Program {
         let (topic, locks, map) = open_collections(node);
 
         self.tasks.spawn(task().pay(bank.clone()));
+        self.tasks.spawn(task().pay_without_key(bank.with_timeout(secs(20))));
         self.tasks.spawn(task().order(orders::open(node, &bank)));
         self.tasks.spawn(task().deposit(topic));
         self.tasks.spawn(task().write_map(map));
@@ -219,6 +220,17 @@ impl ProgramTask {
             self.journal.lock().on_acknowledged(id, sent_at);
             self.on_served(Service::Payments);
             sleep(secs(1)).await;
+        }
+    }
+
+    /// Only the handle's timeout carries these payments through an outage.
+    async fn pay_without_key(self, bank: ClientOf<Bank>) {
+        loop {
+            let (id, sent_at) = (self.next_id(), Instant::now());
+            if bank.place(id).await.is_ok() {
+                self.journal.lock().on_acknowledged(id, sent_at);
+            }
+            sleep(secs(3)).await;
         }
     }
 
