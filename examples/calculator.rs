@@ -30,8 +30,7 @@ struct Args {
 #[mosaik::main("calculator", offline = true, log = "error")]
 async fn main(network: Network, args: Args) -> anyhow::Result<()> {
     if args.serve {
-        let _serving = square::serve(&network)?;
-        return std::future::pending().await;
+        return network.run(square::serve(&network)?).await;
     }
 
     let mut handlers = [start(&network)?, start(&network)?, start(&network)?];

@@ -1,6 +1,6 @@
 //! The README's first program. Each process that starts adds one to a replicated counter.
 
-#[mosaik::group_state("counter.count", quorum = 3)] // replicated with Raft
+#[mosaik::group_state("counter.count", quorum = 3)] // three processes each keep a copy
 #[derive(Default, Clone)]
 struct Counter {
     count: u64,
@@ -14,10 +14,10 @@ impl Counter {
     }
 }
 
-#[mosaik::main("counter", offline = true)] // on this machine and its LAN
+#[mosaik::main("counter", offline = true, log = "warn")] // finds the others on this machine or LAN
 async fn main(network: mosaik::Network) -> anyhow::Result<()> {
-    let counter = Counter::join(&network, mosaik::groups::GroupKey::from_secret("open sesame"));
-    counter.when().online().await; // once three processes run
-    println!("{}", counter.increment().await?); // applied once, even if the leader crashes
-    std::future::pending().await
+    let counter = network.join::<Counter>();
+    counter.when().online().await; // once all three run
+    println!("count: {}", counter.increment().await?); // changes every copy
+    network.run(counter).await // until Ctrl-C
 }

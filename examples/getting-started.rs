@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use mosaik::{Network, groups::GroupKey};
+use mosaik::{Network, groups::WithTimeout};
 
 /// The replicated state. Three members found the group, and any two can commit.
 #[mosaik::group_state("getting-started.counter", quorum = 3)]
@@ -24,7 +24,7 @@ impl Counter {
 
 #[mosaik::main("getting-started", offline = true)]
 async fn main(network: Network) {
-    let counter = Counter::join(&network, GroupKey::from_secret("replace this secret"));
+    let counter = network.join::<Counter>().with_timeout(Duration::from_secs(5));
     println!("waiting for the other members");
     counter.when().online().await;
     loop {

@@ -3,10 +3,7 @@
 //! A calls B, and B calls C. C writes to a map that B reads, and sends an item to A.
 //! `cargo run --example traced --features traced` prints the collected spans as a tree.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex, PoisonError},
-};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Context;
 use mosaik::{
@@ -16,34 +13,17 @@ use mosaik::{
     functions::Caller,
     futures::StreamExt,
     primitives::ShortFmtExt,
-    trace::{Propagator, TraceContext, Traced},
+    trace::{OpenTelemetry, Traced},
 };
-use opentelemetry::{SpanId, propagation::TextMapPropagator, trace::TracerProvider};
+use opentelemetry::{SpanId, trace::TracerProvider};
 use opentelemetry_sdk::{
     error::OTelSdkResult,
-    propagation::TraceContextPropagator,
     trace::{SdkTracerProvider, SpanData, SpanExporter},
 };
-use tracing::{Instrument, Level, Span, info_span};
-use tracing_opentelemetry::OpenTelemetrySpanExt;
+use tracing::{Instrument, Level, info_span};
 use tracing_subscriber::{filter::Targets, prelude::*};
 
-pub(crate) struct OpenTelemetry;
-
-impl Propagator for OpenTelemetry {
-    fn context_of(&self, span: &Span) -> Option<TraceContext> {
-        let mut headers = HashMap::new();
-        TraceContextPropagator::new().inject_context(&span.context(), &mut headers);
-        TraceContext::from_headers(&headers)
-    }
-
-    fn set_parent(&self, span: &Span, parent: &TraceContext) {
-        // It fails only if OpenTelemetry does not record the span.
-        let _ = span.set_parent(TraceContextPropagator::new().extract(&parent.to_headers()));
-    }
-}
-
-/// Keeps the finished spans in memory. An OTLP exporter would send them to a server instead.
+/// Keeps the finished spans in memory. mosaik's `OtlpExporter` would send them to a server instead.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Collector(Arc<Mutex<Vec<SpanData>>>);
 

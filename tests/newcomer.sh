@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Follows the README in an empty package outside the checkout: two programs that talk, with mosaik by
+# Follows the README in an empty package outside the checkout: three processes that count, with mosaik by
 # path, by the URL of a git repository, and from the archives of `cargo package`. It also builds the
 # program of "Getting started". Compiles everything once: some ten minutes.
 set -euo pipefail
@@ -23,33 +23,37 @@ follow() {
 
 git clone --quiet "$checkout" "$folder/mosaik"
 cd "$folder"
-cargo new --quiet hello && cd hello
+cargo new --quiet counter && cd counter
 cp "$checkout/Cargo.lock" .
 
 follow mosaik/docs/getting-started.md getting-started
 cargo build
-follow README.md hello
+follow README.md counter
 
-talk() {
+count() {
     cargo build
-    local hello=${CARGO_TARGET_DIR:-target}/debug/hello
-    "$hello" > heard 2> log &
-    "$hello" --say "good morning"
+    local processes=() expected=$'count: 1\ncount: 2\ncount: 3'
+    : > counts
+    for _ in 1 2 3; do
+        "${CARGO_TARGET_DIR:-target}/debug/counter" --network "newcomer-$$" >> counts 2>> log &
+        processes+=($!)
+    done
     for _ in $(seq 100); do
-        [ "$(cat heard)" = "good morning" ] && break
+        [ "$(sort counts)" = "$expected" ] && break
         sleep 0.1
     done
-    [ "$(cat heard)" = "good morning" ] || { echo "nothing was heard:"; cat log; exit 1; }
-    kill $!
-    echo "the README's first programs talk, with mosaik $1"
+    [ "$(sort counts)" = "$expected" ] || { echo "they did not count to three:"; cat counts log; exit 1; }
+    kill "${processes[@]}"
+    wait
+    echo "the README's first program counts, with mosaik $1"
 }
 export MOSAIK_OFFLINE=true
-talk "by path"
+count "by path"
 
 sed -i "s|{ path = \"../mosaik/mosaik\" }|{ git = \"file://$folder/mosaik\" }|" Cargo.toml
 cargo tree --depth 1 > tree
 grep --quiet "mosaik v.* (file://" tree
-talk "from git"
+count "from git"
 
 (cd ../mosaik && cargo package -p mosaik-macros -p mosaik)
 for archive in "${CARGO_TARGET_DIR:-../mosaik/target}"/package/*.crate; do tar -xf "$archive" -C "$folder"; done
@@ -57,4 +61,4 @@ rm -rf "$folder/mosaik"
 ls "$folder"/mosaik-{macros-,}[0-9]*/{LICENSE,README.md} > /dev/null
 sed -i "s|{ git = [^}]* }|{ path = \"$(echo "$folder"/mosaik-[0-9]*)\" }|" Cargo.toml
 printf '[patch.crates-io]\nmosaik-macros.path = "%s"\n' "$folder"/mosaik-macros-[0-9]* >> Cargo.toml
-talk "from its archives"
+count "from its archives"

@@ -21,7 +21,7 @@ jobs:
           - full docs dependencies features
           - full systems newest
           - full long
-          - full faults
+          - full faults postgres
           - full guide
           - full releases
           - full released-tests
@@ -54,7 +54,7 @@ jobs:
       - name: Prepare the runner
         run: |
           sudo apt-get update -qq
-          sudo apt-get install -y -qq iproute2 nftables python3-venv
+          sudo apt-get install -y -qq iproute2 nftables postgresql python3-venv
           sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
 
       - run: .ci/${{ matrix.check }}

@@ -1,21 +1,11 @@
 //! The bids, their check, and the book that keeps them sealed until a round closes.
 
-use mosaik::{
-    Signature, UniqueId,
-    groups::{GroupKey, Outbox},
-    imbl::OrdMap,
-    tickets::Sealed,
-};
+use mosaik::{Signature, UniqueId, groups::Outbox, imbl::OrdMap, tickets::Sealed};
 
 use crate::trial::auctioneer;
 
 /// The longest name of a bidder, and the longest bundle, in bytes.
 const MAX_TEXT: usize = 1024;
-
-/// It is public, as the image is. The zone keeps others out.
-pub fn key() -> GroupKey {
-    GroupKey::from_secret("auction")
-}
 
 /// A bidder's own number for a bid. A repeated bid is placed once in its round.
 pub type BidId = u64;

@@ -1,16 +1,16 @@
 //! The work of each role.
 
-use std::{future::pending, time::Duration};
+use std::time::Duration;
 
 use anyhow::{Context, Result};
 use mosaik::{
     Network,
     collections::{CollectionConfig, Map},
     futures::TryStreamExt,
-    groups::{ClientOf, Connect, Storage},
+    groups::{ClientOf, Storage},
 };
 
-use crate::auction::{Bid, Book, bid, close, key, round, simulate};
+use crate::auction::{Bid, Book, bid, close, round, simulate};
 
 /// The public board: the bidder and the amount that have won each round.
 pub type Board = Map<u64, (String, u64)>;
@@ -24,12 +24,12 @@ pub fn on_disk() -> CollectionConfig {
 /// Takes requests from outside the zone. A real bidder would verify the gateway's attestation first.
 pub async fn gateway(network: Network) -> Result<()> {
     let zone = network.zones().get("bids").context("`main` defines the zone")?;
-    let (client, simulate) = (Book::client(&network, key()), simulate::caller(&network));
+    let (client, simulate) = (network.client::<Book>(), simulate::caller(&network));
     client.online().or_ended().await?;
     simulate.when().available().await;
 
     let book = client.clone();
-    let _bids = bid::serve_with(&network, move |(id, bidder, amount, bundle), _| {
+    let bids = bid::serve_with(&network, move |(id, bidder, amount, bundle), _| {
         let (book, simulate) = (book.clone(), simulate.clone());
         let bid = zone.seal(Bid { amount, bidder, bundle });
         async move {
@@ -41,35 +41,32 @@ pub async fn gateway(network: Network) -> Result<()> {
     })?;
 
     let book = client.clone();
-    let _rounds = round::serve_with(&network, move |(), _| {
+    let rounds = round::serve_with(&network, move |(), _| {
         let book = book.clone();
         async move { Ok(book.open_round().await?) }
     })?;
 
-    let _closings = close::serve_with(&network, move |signature, _| {
+    let closings = close::serve_with(&network, move |signature, _| {
         let book = client.clone();
         async move {
             let is_closed = book.close(signature).await?;
             is_closed.then_some(()).ok_or("that is no signature over the open round".into())
         }
     })?;
-    pending().await
+    network.run((bids, rounds, closings)).await
 }
 
 pub async fn simulator(network: Network) -> Result<()> {
-    let _handler = simulate::serve(&network)?;
-    pending().await
+    network.run(simulate::serve(&network)?).await
 }
 
 pub async fn book(network: Network) -> Result<()> {
-    let member = Book::join(&network, key());
-    member.when().online().or_ended().await?;
-    pending().await
+    network.run(network.join::<Book>()).await
 }
 
 pub async fn board(network: Network) {
     let board = Board::new_with_config(&network, BOARD, on_disk());
-    let book = Book::client(&network, key());
+    let book = network.client::<Book>();
     loop {
         // A subscription ends with its group's history, as at a restore.
         if let Err(error) = publish_winners(&book, &board).await {

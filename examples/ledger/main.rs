@@ -24,7 +24,7 @@ mod bank;
 
 use mosaik::{
     Network, PeerId,
-    groups::{CommandError, GroupEvent, GroupKey, QueryError},
+    groups::{CommandError, GroupEvent, QueryError},
     primitives::ShortFmtExt,
 };
 use mosaik_examples::{
@@ -45,7 +45,7 @@ async fn main(network: Network) {
     let me = network.local().id();
 
     // Any node with the key can join. In production, keep it secret.
-    let ledger = Ledger::join(&network, GroupKey::from_secret("examples.ledger"));
+    let ledger = network.join::<Ledger>();
     let events = ledger.events();
     screen.print(format!("* You are {}. The bank opens once three members are up.", me.short()));
 

@@ -1,4 +1,4 @@
-//! The HTTP API of the ingress and of the replicas, and made-up transactions.
+//! The roles that speak HTTP: the ingress, which also makes transactions up, and the replicas.
 //!
 //! ```sh
 //! curl localhost:8100/txs --json '[{"from": "ada", "to": "ben", "amount": 5, "nonce": 0}]'
@@ -18,6 +18,7 @@ use axum::{
 use mosaik::{
     Network, clap,
     groups::GroupReaderOf,
+    network::RoleArgs,
     pipelines::Pipeline,
     primitives::ShortFmtExt,
     web::{self, Problem},
@@ -27,7 +28,7 @@ use tokio::{
     time::{MissedTickBehavior, interval},
 };
 
-use crate::chain::{Chain, Height, Invalid, Tx};
+use crate::chain::{Chain, Height, Invalid, Tx, admit};
 
 /// A replica that has not been current for this long answers with 503, so its balancer drops it.
 const MAX_STALENESS: Duration = Duration::from_secs(5);
@@ -37,10 +38,8 @@ const REPLICA_PORTS: u16 = 100;
 type Transactions = Pipeline<Tx, Result<Height, Invalid>>;
 type Replica = State<GroupReaderOf<Chain>>;
 
-/// A rollup: transactions pass from an ingress through validators to sequencers, and replicas answer
-/// queries
-#[derive(clap::Parser)]
-pub struct Args {
+#[derive(clap::Args)]
+pub struct Listen {
     /// Address at which the ingress and the replicas serve HTTP
     #[arg(long, default_value = "127.0.0.1")]
     host: IpAddr,
@@ -48,23 +47,27 @@ pub struct Args {
     /// HTTP port of the first ingress; that of the first replica is 100 higher. 0 takes free ports
     #[arg(long, default_value_t = 8100)]
     port: u16,
+}
 
+#[derive(clap::Args)]
+pub struct Load {
     /// Transactions a second that each ingress makes up
     #[arg(long, default_value_t = 20)]
     rate: u16,
 }
 
-pub async fn take_transactions(
-    network: &Network,
-    txs: Transactions,
-    args: &Args,
+pub async fn ingress(
+    network: Network,
+    RoleArgs(listen): RoleArgs<Listen>,
+    RoleArgs(load): RoleArgs<Load>,
 ) -> anyhow::Result<()> {
-    if args.rate > 0 {
-        tokio::spawn(make_up(txs.clone(), args.rate));
+    let txs = admit::open(&network, &network.client::<Chain>());
+    if load.rate > 0 {
+        tokio::spawn(make_up(txs.clone(), load.rate));
     }
 
     let routes = Router::new().route("/txs", post(submit)).with_state(txs);
-    serve(network, routes, args, 0).await
+    serve(&network, routes, &listen, 0).await
 }
 
 /// Submits transactions in order. Returns the block of each, or the reason why it has none.
@@ -104,11 +107,7 @@ async fn make_up(txs: Transactions, rate: u16) {
     }
 }
 
-pub async fn answer_queries(
-    network: &Network,
-    chain: GroupReaderOf<Chain>,
-    args: &Args,
-) -> anyhow::Result<()> {
+pub async fn replica(network: Network, RoleArgs(listen): RoleArgs<Listen>) -> anyhow::Result<()> {
     let newest = async |chain: Replica, Path(account)| read(&chain, |state| state.newest(account));
     let block = async |chain: Replica, Path(height)| read(&chain, |state| state.block(height));
     let routes = Router::new()
@@ -116,7 +115,7 @@ pub async fn answer_queries(
         .route("/blocks/{height}", get(block))
         .route("/current", get(async |chain: Replica| read(&chain, |_| true)));
 
-    serve(network, routes.with_state(chain), args, REPLICA_PORTS).await
+    serve(&network, routes.with_state(network.reader::<Chain>()), &listen, REPLICA_PORTS).await
 }
 
 /// Reads the replica's own copy, without a message to another node.
@@ -129,12 +128,17 @@ fn read<T>(chain: &Replica, view: impl FnOnce(&Chain) -> T) -> Result<Json<T>, P
 }
 
 /// Serves on the port of this node within its role, until the node stops.
-async fn serve(network: &Network, routes: Router, args: &Args, offset: u16) -> anyhow::Result<()> {
-    let port = match args.port {
+async fn serve(
+    network: &Network,
+    routes: Router,
+    listen: &Listen,
+    offset: u16,
+) -> anyhow::Result<()> {
+    let port = match listen.port {
         0 => 0,
         first => first.saturating_add(offset).saturating_add(network.roles().index()),
     };
-    let listener = TcpListener::bind((args.host, port)).await;
+    let listener = TcpListener::bind((listen.host, port)).await;
     let listener = listener.with_context(|| format!("port {port} is not free; choose a --port"))?;
 
     println!("listening at http://{}", listener.local_addr()?);

@@ -1,16 +1,9 @@
 //! The transactions, their check, and the chain that orders them into blocks.
 
-use mosaik::{
-    groups::GroupKey,
-    imbl::{OrdMap, Vector},
-};
+use mosaik::imbl::{OrdMap, Vector};
 
 /// The number of transactions that the chain lists for each account.
 const NEWEST: usize = 20;
-
-pub fn key() -> GroupKey {
-    GroupKey::from_secret("replace this secret")
-}
 
 #[mosaik::data]
 #[derive(Clone, Debug)]

@@ -3,9 +3,9 @@
 mod api;
 mod chain;
 
-use api::Args;
-use chain::{Chain, admit, check, key};
-use mosaik::{Network, groups::Connect, groups::Observe};
+use api::{ingress, replica};
+use chain::{Chain, check};
+use mosaik::Network;
 
 #[mosaik::main(
     "rollup",
@@ -13,24 +13,12 @@ use mosaik::{Network, groups::Connect, groups::Observe};
     offline = true,
     log = "warn"
 )]
-async fn main(_: Network, _: Args) {}
-
-async fn ingress(network: Network, args: Args) -> anyhow::Result<()> {
-    let txs = admit::open(&network, &Chain::client(&network, key()));
-    api::take_transactions(&network, txs, &args).await
-}
+async fn main(_: Network) {}
 
 async fn validator(network: Network) -> anyhow::Result<()> {
-    let _handler = check::serve(&network)?;
-    std::future::pending().await
+    network.run(check::serve(&network)?).await
 }
 
 async fn sequencer(network: Network) -> anyhow::Result<()> {
-    let member = Chain::join(&network, key());
-    member.when().online().or_ended().await?;
-    std::future::pending().await
-}
-
-async fn replica(network: Network, args: Args) -> anyhow::Result<()> {
-    api::answer_queries(&network, Chain::reader(&network, key()), &args).await
+    network.run(network.join::<Chain>()).await
 }

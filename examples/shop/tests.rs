@@ -1,13 +1,11 @@
-use mosaik::groups::{Connect, GroupKey};
 use mosaik::{Network, primitives::json::Json};
 
 use crate::state::{Choice, Shop};
 
 #[mosaik::network_test(sim, disk, seeds = 3)]
 async fn purchase_survives_the_leader(nodes: [Network; 5]) -> anyhow::Result<()> {
-    let key = GroupKey::from_secret("test");
-    let servers = [0, 1, 2].map(|at| Shop::join(&nodes[at], key));
-    let [first, second] = [3, 4].map(|at| Shop::client(&nodes[at], key));
+    let servers = [0, 1, 2].map(|at| nodes[at].join::<Shop>());
+    let [first, second] = [3, 4].map(|at| nodes[at].client::<Shop>());
     first.online().await;
     first.open(2, Json(10.into())).await?;
     let choice = |seat| Choice { seat, buyer: "Ada".into() };

@@ -61,7 +61,7 @@ async fn roll_out(network: &Network) -> Result<()> {
     println!("the group has switched, and takes orders with a note");
 
     let acknowledged = fleet.orders.borrow().clone();
-    let shop = v2::Shop::join(network, node::key());
+    let shop = network.join::<v2::Shop>();
     timeout(TIMEOUT, shop.when().online()).await.context("the shop is offline")?;
     let stored = shop.all().await?.into_iter();
     let stored = stored.map(|order| (order.number, order.note.is_some())).collect();

@@ -4,10 +4,7 @@
 use std::time::Duration;
 
 use anyhow::Result;
-use mosaik::{
-    Network,
-    groups::{CommandError, GroupKey},
-};
+use mosaik::{Network, groups::CommandError};
 use mosaik_examples::input;
 use tokio::time::timeout;
 
@@ -15,12 +12,8 @@ use crate::versions::{v1, v2};
 
 const PAUSE: Duration = Duration::from_millis(10);
 
-pub fn key() -> GroupKey {
-    GroupKey::from_secret("examples.upgrade")
-}
-
 pub async fn serve_v1(network: &Network, first: u64) -> Result<()> {
-    let shop = v1::Shop::join(network, key());
+    let shop = network.join::<v1::Shop>();
     place_orders(network, first, async |number| {
         shop.place(v1::Order { number }).await?;
         Ok(false)
@@ -29,7 +22,7 @@ pub async fn serve_v1(network: &Network, first: u64) -> Result<()> {
 }
 
 pub async fn serve_v2(network: &Network, first: u64) -> Result<()> {
-    let shop = v2::Shop::join(network, key());
+    let shop = network.join::<v2::Shop>();
     place_orders(network, first, async |number| {
         match shop.place(v2::Order { number, note: Some("a gift".into()) }).await {
             Ok(()) => Ok(true),

@@ -4,10 +4,10 @@
 //! `AUCTION_IMAGE` names the image that a node pretends to run, and `AUCTION_KEY` the storage key that it
 //! asks for. Both are numbers, and default to 1. In production, both are fixed by the image.
 //!
-//! For the `mosaik` command, the group's key is `auction`. `release.key` signs documents and `operator.key`
+//! For the `mosaik` command, `release.key` signs documents and `operator.key`
 //! issues operators' tickets, both with `--algorithm EdDSA`.
 
-use std::{env, future::pending, time::Duration};
+use std::{env, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use mosaik::{
@@ -110,8 +110,7 @@ pub async fn keys(network: Network) -> Result<()> {
     }
 
     network.zones().define(TrustZone::new("keys").require(images));
-    let _handler = storage_keys::serve(&network)?;
-    pending().await
+    network.run(storage_keys::serve(&network)?).await
 }
 
 /// Plays three bidders and the auctioneer for one round.

@@ -4,7 +4,7 @@ use anyhow::Context;
 use futures::StreamExt;
 use mosaik::{
     Network,
-    groups::{Connect, Offset, Subscription},
+    groups::{Offset, Subscription},
     streams::{Consumer, Producer},
 };
 
@@ -13,7 +13,7 @@ use crate::{
     audit::Evidence,
     book::{Book, BookReader, Edition},
     crowd::ClosingBell,
-    engine::{self, Engine},
+    engine::Engine,
     orders::Fill,
 };
 
@@ -30,7 +30,7 @@ pub struct Auditor {
 impl Auditor {
     pub fn watch(network: &Network) -> Self {
         Self {
-            fills: Engine::client(network, engine::key()).fills().after(Offset::START),
+            fills: network.client::<Engine>().fills().after(Offset::START),
             accounts: Account::consumer(network),
             book: Book::reader(network),
             bell: ClosingBell::producer(network),

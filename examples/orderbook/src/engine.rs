@@ -4,19 +4,13 @@ use std::collections::{BTreeMap, VecDeque};
 
 use mosaik::{
     PeerId,
-    groups::{ApplyContext, GroupKey, Outbox},
+    groups::{ApplyContext, Outbox},
 };
 
 use crate::orders::{Action, Fill, Order, OrderId, Outcome, Side};
 
 /// The number of recent trades in the book.
 const TRADES_SHOWN: usize = 5;
-
-/// Returns the group's key. Any node that knows it can trade or join as a matcher. In production,
-/// keep it secret and admit traders by ticket, with `clients = validator`.
-pub fn key() -> GroupKey {
-    GroupKey::from_secret("examples.orderbook")
-}
 
 /// Three matchers found the group. After that, each command needs two of them to commit.
 #[mosaik::group_state("examples.orderbook.engine", quorum = 3)]

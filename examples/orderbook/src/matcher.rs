@@ -7,7 +7,7 @@ use tokio::time::sleep;
 
 use crate::{
     book::{Book, BookWriter, Page},
-    engine::{self, Engine, EngineHandle},
+    engine::{Engine, EngineHandle},
 };
 
 /// The minimum interval between writes of the book.
@@ -15,7 +15,7 @@ const PAGE_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Runs until the network ends.
 pub async fn run(network: &Network) {
-    let engine = Engine::join(network, engine::key());
+    let engine = network.join::<Engine>();
     let book = Book::writer(network);
     engine.while_leader(|token| write_book(&engine, &book, token)).await;
 }

@@ -1,15 +1,17 @@
 //! A trader: a client of the engine that keeps an account of its own orders.
 
+use std::time::Duration;
+
 use anyhow::{Context, Result};
 use futures::StreamExt;
 use mosaik::{
     Network,
-    groups::{ClientOf, CommandError, Connect, OutboxError, Subscription},
+    groups::{ClientOf, CommandError, OutboxError, Subscription, WithTimeout},
 };
 
 use crate::{
     account::Account,
-    engine::{self, Engine, EngineReply},
+    engine::Engine,
     orders::{Action, Fill, Outcome},
 };
 
@@ -24,7 +26,7 @@ pub struct Trader {
 impl Trader {
     /// Waits for the market to open, and subscribes to the fills from then on.
     pub async fn enter(network: &Network) -> Result<Self> {
-        let engine = Engine::client(network, engine::key());
+        let engine = network.client::<Engine>().with_timeout(Duration::from_secs(30));
         let end = loop {
             match engine.fills().end().await {
                 Err(OutboxError::Offline) => {}
@@ -36,24 +38,14 @@ impl Trader {
         Ok(Self { fills: engine.fills().after(end), engine, account })
     }
 
-    /// Executes an instruction, and records its outcome. Returns `None` if the market had no leader,
+    /// Executes an instruction, and records its outcome. Returns `None` if the market had no leader for 30 s,
     /// in which case nothing was executed. Not cancel safe.
     ///
     /// No fill is read meanwhile, so the account has an order's id before any of its fills.
     pub async fn submit(&mut self, action: Action) -> Result<Option<Outcome>> {
-        let mut result = self.engine.submit(action).await;
-        let outcome = loop {
-            match result {
-                // The command may still be applied, so a new one could place the order twice.
-                Err(CommandError::Timeout(pending)) => {
-                    result = pending.retry().await.map(|done| {
-                        let EngineReply::Submit(outcome) = done[0];
-                        outcome
-                    });
-                }
-                Err(CommandError::Offline(_)) => return Ok(None),
-                result => break result?,
-            }
+        let outcome = match self.engine.submit(action).await {
+            Err(CommandError::Offline(_)) => return Ok(None),
+            result => result?,
         };
 
         self.account.record(action, outcome);

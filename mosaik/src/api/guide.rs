@@ -84,6 +84,10 @@ pub mod services {}
 pub mod http {}
 
 #[doc = include_str!("../../docs/links.md")]
+#[doc = include_str!("../../docs/embedding.md")]
+pub mod embedding {}
+
+#[doc = include_str!("../../docs/links.md")]
 #[doc = include_str!("../../docs/storage.md")]
 pub mod storage {}
 
@@ -128,6 +132,7 @@ pub mod metrics {}
 
 #[doc = include_str!("../../docs/links.md")]
 #[doc = include_str!("../../docs/tracing.md")]
+#[cfg_attr(not(feature = "opentelemetry"), allow(rustdoc::broken_intra_doc_links))]
 pub mod tracing {}
 
 #[doc = include_str!("../../docs/links.md")]

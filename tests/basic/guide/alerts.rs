@@ -40,27 +40,6 @@ fn each_quoted_log_line_occurs_in_the_code() {
     assert!(count > 50, "{count}");
 }
 
-mod patient {
-    use mosaik::groups::{CommandError, Group, StateMachine};
-    /// Retries while the group is unavailable, without applying the command twice.
-    async fn execute<M: StateMachine>(
-        group: &Group<M>,
-        mut command: M::Command,
-    ) -> Result<M::Response, CommandError<M>> {
-        let mut outcome = loop {
-            match group.execute(command).await {
-                Err(CommandError::Offline(mut back)) => command = back.remove(0),
-                Err(CommandError::Timeout(pending)) => break pending.retry().await,
-                done => return done.map(|done| done.into_response()),
-            }
-        };
-        while let Err(CommandError::Timeout(pending)) = outcome {
-            outcome = pending.retry().await;
-        }
-        outcome.map(|mut done| done.responses.remove(0))
-    }
-}
-
 mod saved {
     use mosaik::{
         Network,

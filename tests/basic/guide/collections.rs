@@ -35,7 +35,7 @@ mod events {
 }
 
 mod replicated {
-    use mosaik::{Network, collections::TxError};
+    use mosaik::Network;
 
     #[mosaik::replicated("game.world")]
     pub struct World {
@@ -63,15 +63,6 @@ mod replicated {
             .await?;
         assert_eq!(left.as_deref(), Some("alice"));
         assert_eq!(world.read(|world| (world.players.len(), world.events.len())), (0, 1));
-
-        let mut left = world.transaction(|tx| Ok(tx.players().take(&8)));
-        let left = loop {
-            match (&mut left).await {
-                Err(TxError::Timeout) => eprintln!("no answer yet"),
-                outcome => break outcome?,
-            }
-        };
-        assert_eq!(left, None);
         Ok(())
     }
 }

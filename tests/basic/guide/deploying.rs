@@ -12,7 +12,7 @@ mod several {
         for network in &networks {
             println!("--network {} --bootstrap {}", network.name(), network.local().ticket());
         }
-        std::future::pending().await // until a signal comes
+        mosaik::futures::future::join_all(networks.iter().map(Network::closed)).await;
     }
 }
 

@@ -57,11 +57,10 @@ mod declared {
     pub async fn count_words(text: String) -> usize;
 
     /// In the program that serves it:
-    fn serve(network: &Network) -> anyhow::Result<()> {
+    async fn serve(network: &Network) -> anyhow::Result<()> {
         let serving = count_words::serve_with(network, |text, _| async move {
             Ok(text.split_whitespace().count())
         })?;
-        std::mem::forget(serving); // as long as the program runs
-        Ok(())
+        network.run(serving).await // until the node stops
     }
 }

@@ -1,7 +1,7 @@
 //! The examples of the chapter on groups.
 
 mod ledger {
-    use mosaik::{Network, groups::GroupKey};
+    use mosaik::Network;
     use std::collections::BTreeMap;
 
     use std::time::Duration;
@@ -43,12 +43,9 @@ mod ledger {
         let network = Network::builder(crate::own("guide-groups")).offline().build().await?;
         let second = Network::builder(crate::own("guide-groups")).offline().build().await?;
         let third = Network::builder(crate::own("guide-groups")).offline().build().await?;
-        let others = [&second, &third].map(|node| {
-            Ledger::join(node, GroupKey::from_secret("a secret that the members share"))
-        });
+        let others = [&second, &third].map(Network::join::<Ledger>);
         // On three nodes:
-        let key = GroupKey::from_secret("a secret that the members share");
-        let ledger = Ledger::join(&network, key);
+        let ledger = network.join::<Ledger>();
         ledger.when().online().await;
 
         let balance = ledger.deposit("ann".into(), 5).await?; // the method's result
@@ -58,13 +55,16 @@ mod ledger {
         assert_eq!(ledger.balance("ann".into()).await?, Some(5)); // linearizable
         assert_eq!(ledger.read(|state| state.accounts.len()), 1); // local
 
-        let network = Network::builder(crate::own("guide-groups")).offline().build().await?;
-        use mosaik::groups::Observe;
+        use mosaik::groups::WithTimeout;
 
-        let replica = Ledger::reader(&network, key);
+        let ledger = network.join::<Ledger>().with_timeout(Duration::from_secs(30));
+        ledger.deposit("bob".into(), 5).await?;
+
+        let network = Network::builder(crate::own("guide-groups")).offline().build().await?;
+        let replica = network.reader::<Ledger>();
         replica.when().online().await;
         assert_eq!(replica.balance("ann".into()).await?, Some(5)); // linearizable
-        assert_eq!(replica.read(|state| state.accounts.len())?, 1); // local
+        assert_eq!(replica.read(|state| state.accounts.len())?, 2); // local
         let is_current = replica.staleness() < Duration::from_secs(5);
         assert!(is_current);
         drop(others);
@@ -73,14 +73,11 @@ mod ledger {
 }
 
 mod leader {
-    use mosaik::{
-        Network,
-        groups::{GroupKey, Quorum},
-    };
+    use mosaik::{Network, groups::Quorum};
     #[mosaik::network_test(sim, seed = 1)]
     async fn runs(nodes: [Network; 3]) {
         let elections = nodes.iter().map(async |network| {
-            let group = network.groups().with_key(GroupKey::from_secret("who leads"));
+            let group = network.groups().with_key(network.group_key());
             let group = group.with_quorum(Quorum::Strict(3)).join();
             let leader = group.when().leader_elected().await;
             (group, leader)

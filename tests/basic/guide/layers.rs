@@ -61,6 +61,9 @@ impl ModuleGraph {
                         continue;
                     }
                     let child = [module, &[name.to_string()]].concat();
+                    if matches!(body, TokenTree::Group(body) if is_listing(body.stream())) {
+                        continue;
+                    }
                     self.modules.insert(child.clone());
                     match body {
                         TokenTree::Group(body) => self.add_tokens(&child, body.stream()),
@@ -146,6 +149,12 @@ impl ModuleGraph {
             None => path[..end - 1].to_vec(),
         }
     }
+}
+
+/// Returns true for the body of a module that only shows some of its parent's names in the documentation.
+fn is_listing(body: TokenStream) -> bool {
+    let text = body.to_string().replace(' ', "");
+    text.starts_with("pubusesuper::") && text.matches(';').count() == 1
 }
 
 /// Returns the line of each module in the tables.

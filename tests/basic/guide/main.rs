@@ -17,7 +17,7 @@ mod networks;
 mod operating;
 mod pipelines;
 mod quorums;
-mod readme;
+mod roles;
 mod services;
 mod storage;
 mod streams;
@@ -106,16 +106,16 @@ fn each_example_is_a_part_of_a_test() {
         let test = format!("tests/{suite}/guide/{name}.rs");
         let sources = match name.as_str() {
             "getting-started" => vec!["examples/getting-started.rs"],
-            "readme" => vec![
-                "examples/rollup/chain.rs",
-                "examples/rollup/main.rs",
-                "examples/counter.rs",
-                "examples/hello.rs",
-                test.as_str(),
+            "embedding" => vec![
+                "examples/archive/main.rs",
+                "examples/archive/ledger.rs",
+                "examples/archive/archiver.rs",
             ],
-            "roles" => vec!["examples/rollup/main.rs"],
-            "services" => vec!["examples/shop/mailer.rs", test.as_str()],
-            "tracing" => vec!["examples/traced.rs", test.as_str()],
+            "readme" => vec!["examples/counter.rs"],
+            "roles" => vec!["examples/rollup/main.rs", test.as_str()],
+            "services" => {
+                vec!["examples/shop/mailer.rs", "examples/archive/ledger.rs", test.as_str()]
+            }
             _ => vec![test.as_str()],
         };
         let tests: String = sources.iter().map(|file| plain(&read(&root().join(file)))).collect();

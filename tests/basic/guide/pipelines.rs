@@ -45,20 +45,17 @@ pub async fn admit(tx: Tx) -> Result<usize, Invalid>;
 
 #[mosaik::network_test(sim)]
 async fn item_is_applied(nodes: [Network; 3]) -> anyhow::Result<()> {
-    use mosaik::groups::{Connect, GroupKey};
-
-    let key = GroupKey::from_secret("open sesame");
     let [network, others @ ..] = nodes;
-    let _others = others.each_ref().map(|node| Chain::join(node, key));
+    let _others = others.each_ref().map(Network::join::<Chain>);
 
     // On three nodes:
-    let _member = Chain::join(&network, key);
+    let _member = network.join::<Chain>();
 
     // On any number of nodes:
     let _handler = check::serve(&network)?;
 
     // On each source, with a client or a member:
-    let txs = admit::open(&network, &Chain::client(&network, key));
+    let txs = admit::open(&network, &network.client::<Chain>());
     let receipt = txs.submit(Tx { from: "ada".into(), amount: 5 }).await?;
     assert_eq!(receipt.await?, Ok(1));
     Ok(())

@@ -1,4 +1,4 @@
-//! The examples of the chapter on tracing, after those that are parts of `examples/traced.rs`.
+//! The examples of the chapter on tracing.
 
 mod scope {
     use std::collections::HashMap;

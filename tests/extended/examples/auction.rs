@@ -86,7 +86,7 @@ impl Operator {
     /// Runs the command without a ticket. Returns its output, or that and its errors if it fails.
     fn run_as_anybody(&self, words: &str) -> Result<String, String> {
         let mut command = self.command(env!("CARGO_BIN_EXE_mosaik-command"));
-        command.args(words.split_whitespace()).arg("--yes").env("MOSAIK_GROUP_KEY", "auction");
+        command.args(words.split_whitespace()).arg("--yes");
         let output = command.stdin(Stdio::null()).output().unwrap();
 
         let [printed, errors] =

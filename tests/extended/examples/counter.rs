@@ -11,5 +11,5 @@ fn three_processes_count_to_three() {
     let processes = [(); 3].map(|()| Process::start(&mut command).unwrap());
     let mut counts = processes.each_ref().map(|it| it.line_within(secs(30)).unwrap());
     counts.sort();
-    assert_eq!(counts, ["1", "2", "3"]);
+    assert_eq!(counts, ["count: 1", "count: 2", "count: 3"]);
 }

@@ -1,5 +1,7 @@
 //! The examples, as the processes that users start.
 
+#[cfg(unix)]
+mod archive;
 mod attested;
 mod auction;
 mod bootstrap;

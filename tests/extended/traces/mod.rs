@@ -3,19 +3,23 @@
 mod commands;
 mod contexts;
 #[path = "../../../examples/traced.rs"]
-#[allow(dead_code, reason = "the tests use its propagator and its collector")]
+#[allow(dead_code, reason = "the tests use its collector")]
 mod example;
 mod tasks;
 
 use std::sync::LazyLock;
 
-use mosaik::{Network, primitives::ShortFmtExt, trace::TraceContext};
+use mosaik::{
+    Network,
+    primitives::ShortFmtExt,
+    trace::{OpenTelemetry, TraceContext},
+};
 use opentelemetry::trace::TracerProvider;
 use opentelemetry_sdk::trace::{SdkTracerProvider, SpanData};
 use tracing::{Dispatch, Level, subscriber::DefaultGuard};
 use tracing_subscriber::{filter::Targets, prelude::*};
 
-use self::example::{Collector, OpenTelemetry};
+use self::example::Collector;
 
 const PARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 

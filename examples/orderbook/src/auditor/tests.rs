@@ -18,7 +18,7 @@ async fn survives(nodes: &[Network], fault: impl AsyncFnOnce(usize, &mut Auditor
     let audit = async {
         auditor.until(|auditor| auditor.matching().is_some()).await.unwrap();
         trades(&mut auditor, 30).await;
-        let member = Engine::join(&matchers[0], engine::key());
+        let member = matchers[0].join::<Engine>();
         let leader = member.when().leader_elected().await;
         let leading = nodes.iter().position(|node| node.local().id() == leader).unwrap();
         fault(leading, &mut auditor).await;

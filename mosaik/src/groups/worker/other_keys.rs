@@ -1,4 +1,15 @@
 //! Tracks the peers that run the group under a key which this node lacks. Nothing here does I/O.
+//!
+//! A writer that a rotation has left out takes no write in an elastic group once half of the writers have
+//! only the new key. If it has no rotated key and has not seen the first rollout, it yields only to a
+//! majority of the writers that it reaches. A starting writer without a rotated key founds no group while
+//! any writer with one dials it. In three cases both sides take writes:
+//!
+//! - Too few writers have the new key to stop the others, which cannot tell them from stray nodes.
+//! - A writer with an old key has met no writer with the new one, or has restarted since without a data
+//!   directory. It cannot tell this from an outage.
+//! - A writer has an earlier rotated key, and has met no member with both keys since it started. While it
+//!   starts, it waits only as long as the other side has more running writers.
 
 use std::{collections::BTreeMap, time::Duration};
 
