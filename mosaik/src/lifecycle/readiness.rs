@@ -45,6 +45,22 @@ const STARTING: &str = "the node is starting";
 /// # Ok(())
 /// # }
 /// ```
+///
+/// # At the start
+/// A node stays unready for its first second, so that the program can open its groups. It then waits up
+/// to 10 s more for:
+///
+/// - a first peer, if it uses a bootstrap node or the DHT;
+/// - the program to open the groups that are stored on its disk;
+/// - the program to open every group that a peer has opened, if that peer shares a group with this
+///   node. Until the program opens a group or client, this applies to all peers. With roles, only peers
+///   with the same roles count.
+///
+/// [`opened_all`](Self::opened_all) ends the last two waits.
+///
+/// A node whose groups are all elastic can become ready without finding another member. It turns
+/// unready if, before another writer has joined it, it finds members that refuse it for their types or
+/// settings. A failed group keeps its node unready until its last handle is dropped.
 #[derive(Clone)]
 pub struct Readiness(watch::Sender<ReadinessState>);
 

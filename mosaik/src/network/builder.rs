@@ -63,6 +63,8 @@ impl NetworkBuilder {
     ///
     /// The network's id becomes `blake3(id ‖ secret)`. Without a secret, anyone who guesses the
     /// name can join. Use at least 16 random bytes: anyone who knows the name can test guesses.
+    ///
+    /// A node accepts at most 16 KiB from a peer until the peer proves that it knows the network's id.
     pub fn secret(mut self, secret: impl AsRef<[u8]>) -> Self {
         self.secret = Some(secret.as_ref().to_vec());
         self
@@ -241,6 +243,8 @@ impl NetworkBuilder {
     /// Members of a group rely on equal builds to compute equal results. So programs may share an id
     /// only if their commands behave alike, and it must change whenever a command does; see
     /// [upgrading](crate::guide::upgrading).
+    ///
+    /// If the linker has noted a GNU build id in the executable, the default derives from that.
     pub fn with_build_id(mut self, id: impl Into<String>) -> Self {
         self.config.build_id = Some(id.into());
         self
@@ -260,6 +264,8 @@ impl NetworkBuilder {
 
     /// Sets the program's [roles](crate::guide::roles). The node gets a tag for each that it runs, and
     /// reports all to the tools.
+    ///
+    /// A program has at most 64 roles, each with a name of up to 48 bytes.
     pub fn with_roles(mut self, roles: super::Roles) -> Self {
         self.config.roles = roles;
         self
@@ -300,6 +306,22 @@ impl NetworkBuilder {
     ///
     /// The node then also listens on TCP, on the numbers of its UDP ports. It keeps to QUIC with a peer
     /// that lacks the setting, that is reached through a relay, or whose TCP port does not respond.
+    ///
+    /// A connection gets in only with a peer's key, and a token that the peer has received after its
+    /// admission. While any node uses TCP, `mosaik peers` has the column `CARRIER`, and its JSON lists
+    /// each node's `tcp_peers`. A lane opens at its first use, so a node that has had no such traffic
+    /// shows QUIC.
+    ///
+    /// # When the port fails
+    /// The lanes move to QUIC, and the node that has dialled logs a warning and counts
+    /// `mosaik.network.tcp.fallbacks`. Traffic pauses for less than a second, plus up to ten round
+    /// trips. No item, command or call is lost, though one with a shorter timeout fails as after any
+    /// delay. A stopping node waits for the move too; one that serves functions always waits the whole
+    /// second.
+    ///
+    /// A lane whose port fails when it opens uses QUIC until the connection of the two nodes ends, as
+    /// at a restart. After a later failure, even a brief one, the lane goes on inside one stream of
+    /// QUIC. It tries TCP again after 2 s, and then at pauses that double up to 5 minutes.
     pub fn with_tcp_lanes(mut self, is_used: bool) -> Self {
         self.config.tcp_lanes = is_used;
         self
@@ -309,6 +331,8 @@ impl NetworkBuilder {
     ///
     /// They then learn the names of its streams, functions, groups and collections. A collection's
     /// name is all that is needed to open it, unless it requires a ticket.
+    ///
+    /// The tools count a node without inspection as ready for the roles in its tags.
     pub fn with_inspection(mut self, is_allowed: bool) -> Self {
         self.config.inspection = is_allowed;
         self

@@ -271,6 +271,13 @@ impl Network {
     /// have been silent for the departure window (`graceful_departure_window`, 500 ms; eight round trips, and a
     /// second more with TCP lanes, if that is longer). Items that have not arrived by then are lost.
     ///
+    /// A node with the only current copy of a group in memory first sends it to a connected member that
+    /// is no observer. If there is none, it dials its missing bootstrap nodes and remembered peers
+    /// again, and waits 2 s for one. In a strict group, this works only while most voters are
+    /// reachable. If it fails, the node logs that the state is lost.
+    ///
+    /// If the node is dialling an unresponsive peer, its port may stay bound for another second.
+    ///
     /// Cancel safe: if the future is dropped, the shutdown continues in the background.
     pub async fn shutdown(self) {
         self.leave().await;

@@ -132,6 +132,13 @@ impl<T: StateMachineMessage> EventFeed<T> {
 
 /// The response of an [`EventFeed`] to one browser. It ends when the node drains.
 ///
+/// It sends a keep-alive every 15 s, and tells nginx not to buffer it. The event `problem` follows a
+/// read of the group that fails or takes 20 s, and the browser reconnects about a second later.
+///
+/// A browser gets `reset` if the outbox has trimmed the next item, or if a restore has undone the last
+/// item that it received. An item that this node cannot decode or write as JSON also causes a `reset`,
+/// and a warning in the log.
+///
 /// ```
 /// use axum::extract::{Path, State};
 /// use mosaik::web::{EventFeed, EventStream, LastEventId};

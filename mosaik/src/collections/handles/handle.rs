@@ -11,6 +11,10 @@ macro_rules! handle {
             /// All nodes that open a collection of this kind under the same id share it; on one
             /// node all handles share one replica. It is opened with [the
             /// defaults](crate::collections::CollectionConfig).
+            ///
+            /// Dropping the node's last handle closes the collection there, once its pending writes are
+            /// applied or have timed out, which is logged. A node that opens both a reader and a writer
+            /// remains a writer until it drops both.
             #[must_use]
             pub fn new(network: &crate::network::Network, store_id: impl Into<crate::id::UniqueId>) -> Self {
                 Self::new_with_config(network, store_id, crate::collections::CollectionConfig::default())
@@ -46,6 +50,28 @@ macro_rules! handle {
 
             /// Opens the collection for reading only: this node never votes, and is online only
             /// while there are writers. The handle has `IS_WRITER = false`, and no write methods.
+            ///
+            /// If all writers of a collection in memory are gone, the next one starts empty. Readers
+            /// discard their old data 15 s after that, or at once if it has the node id of the old
+            /// writer.
+            ///
+            /// # Many readers
+            /// The first readers are observers. Once the group has 16 members, or 1% of all nodes if
+            /// that is more, each further reader *tails* a member: it fetches a snapshot and all later
+            /// changes from it. With fewer than half that many members, tailing readers become
+            /// observers. Crashed nodes count until discovery reports their departure. During a change
+            /// of role the reader is offline, but its copy stays readable.
+            ///
+            /// A tailing reader needs the same tickets as an observer, and differs in this:
+            ///
+            /// - It keeps its copy in memory, even if the collection is on disk.
+            /// - Its `staleness` reaches 2 s while nothing is written.
+            /// - If its member is silent for 2.9 s, it looks for another. It goes offline if it finds
+            ///   none within 0.9 s. These times assume default settings and a fast link.
+            /// - It reports `NoWriters` after 10 s without a member to tail, since it cannot tell
+            ///   unreachable writers from none.
+            /// - It becomes and stays an observer if you call `backup`, or a topic's `subscribe`,
+            ///   `subscribe_or_wait` or `end`.
             #[must_use]
             pub fn reader(
                 network: &crate::network::Network,

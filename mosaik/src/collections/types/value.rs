@@ -6,6 +6,9 @@ use serde::{Serialize, de::DeserializeOwned};
 ///
 /// A value whose `Deserialize` or `Clone` panics is refused on every member
 /// ([`Error::Refused`](crate::collections::Error::Refused)). Other writes are not affected.
+///
+/// A value may be decoded only when it is first read, to save memory. So a read can panic if its
+/// `Deserialize` rejects bytes that it once accepted, for example because it checks the time.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` cannot be kept in a collection",
     label = "not a value that can be replicated",

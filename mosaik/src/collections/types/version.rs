@@ -14,6 +14,13 @@ use crate::groups::Index;
 ///
 /// Versions compare only within one incarnation of the collection. Keep a
 /// [`Bookmark`](crate::collections::Bookmark) where a version may outlive that.
+///
+/// Entries of a map or set that expire together are freed in batches, each with a version of its own.
+///
+/// Putting back copies of all data directories repeats versions within an incarnation, which a bookmark
+/// does not detect: the writers have lost all record of them. A reader that still has them loads the
+/// state again, and emits `Replaced`. Behind a compacted log, it notices the loss by the writes of the
+/// last 512 processes.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

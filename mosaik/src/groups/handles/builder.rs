@@ -37,6 +37,9 @@ const MOST_VOTERS: usize = 31;
 
 /// Collects the options for joining a group. Created by [`Groups::with_key`].
 ///
+/// Members need the same quorum, storage and ticket validators, and refuse a node that differs. If
+/// nodes with different settings start together, the group takes the more common ones.
+///
 /// ```
 /// # async fn example(network: mosaik::Network) {
 /// use mosaik::groups::{GroupKey, Quorum};
@@ -407,6 +410,10 @@ impl<M> GroupBuilder<'_, M> {
     ///
     /// Without this setting, or with an outbox, a snapshot also waits until the log has half the size of
     /// the previous one.
+    ///
+    /// Many keys of `once` also space snapshots out. Members take turns to write a large one, so that a
+    /// majority stays quick. While a new member downloads one, the leader keeps newer commands for it,
+    /// in up to four times the snapshot's size of memory.
     pub fn snapshot_every(mut self, commands: u64) -> Self {
         self.options.snapshot_every = Some(commands.max(1));
         self
@@ -429,6 +436,9 @@ impl<M> GroupBuilder<'_, M> {
     /// Admits only members with a ticket that this validator accepts. With several validators, a
     /// member must pass each. All members must require the same validators in the same order. The
     /// leader removes members whose tickets are no longer valid.
+    ///
+    /// The group checks the tickets every 30 s. When one expires within 30 s, or the group is in a
+    /// trust zone, it checks four times a second.
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.options.validators.push(tickets::required(validator));
         self

@@ -36,6 +36,10 @@ type QueryCaller<M> = PeerCaller<<M as StateMachine>::Query, <M as StateMachine>
 /// in call order. When the last one is dropped, their outstanding calls fail with `GroupTerminated`,
 /// unless the node has begun to stop: it then still sends them.
 ///
+/// If the members refuse a client, its calls fail with `Offline`, and it logs the cause after 5 s. If a
+/// split divides an elastic group, a client cannot know which side will win, and may alternate between
+/// them. Its commands keep their order only within each side.
+///
 /// ```
 /// use mosaik::groups::{Connect, GroupKey};
 ///
@@ -172,6 +176,9 @@ impl<M: StateMachine> Client<M> {
 
     /// Returns the index that the latest weak read through this handle has seen. Give concurrent
     /// reads a handle each. It may be `None` during a rollout, and means nothing after an error.
+    ///
+    /// Keep the handle that `weak` returns, and call this after the read. During a rollout, a weak read
+    /// may fall back to an ordinary one, which has no such index.
     #[must_use]
     pub fn version_seen(&self) -> Option<Index> {
         *self.weak.as_ref()?.lock()
@@ -179,6 +186,13 @@ impl<M: StateMachine> Client<M> {
 
     /// Runs a [strong](crate::groups::Consistency::Strong) query at a member, unless this client is
     /// [weak](Self::with_weak_queries). Cancel safe.
+    ///
+    /// Concurrent reads share a request, so a slow query delays the others. After half of
+    /// `query_timeout`, each is also sent alone.
+    ///
+    /// A query may run more than once: it goes to a second member if the first falls silent, goes
+    /// offline or lags. `query_timeout` must cover the slowest query and the transfer of its result.
+    /// Allow twice that if slow queries overlap, since a write between two of them waits for the first.
     ///
     /// # Errors
     /// [`QueryError::Offline`] if no member has answered within `query_timeout`; for the rest see

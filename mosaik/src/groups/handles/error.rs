@@ -39,8 +39,16 @@ pub enum CommandError<M: StateMachine> {
     },
     /// The state machine panicked at the command. Each member restored its state and skipped the
     /// command, along with the rest of its batch. The same command will panic again on the same
-    /// state. If a node keeps causing panics, this error comes up to 10 s late, and
-    /// [further calls of that method](crate::guide::groups#panics) may get it without being run.
+    /// state.
+    ///
+    /// Each panic delays the whole group. So after three, a node delays each further such error by 0.1
+    /// to 10 s, and a timer that keeps panicking pauses as long between its runs. That ends after a
+    /// minute without a panic.
+    ///
+    /// If one node's calls of one method make the group spend a third of its time recovering, the
+    /// leader temporarily refuses all of them with this error, and logs that. It cannot tell a valid
+    /// call from the others without running it. So the message then says that the call was not run, and
+    /// you may repeat it. This happens only if the state takes at least 10 ms to clone.
     #[error("the command at {index} panicked and changed nothing: {message}")]
     Panicked {
         /// The index of the command (the first of a batch).
@@ -119,6 +127,9 @@ pub enum CommandError<M: StateMachine> {
     Lost,
     /// The command was applied, but its response is not of the type that this build expects, or a
     /// migration or a scrub has dropped the response that its key kept.
+    ///
+    /// A key also loses its response after more than 16 upgrades of the group's types. Its command is
+    /// still not applied again.
     #[error("the answer to the command at {index} could not be decoded")]
     Undecodable {
         /// The index of the command (the first of a batch).

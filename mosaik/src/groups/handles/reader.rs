@@ -45,6 +45,16 @@ use crate::{
 /// # Ok(())
 /// # }
 /// ```
+///
+/// # With another build
+/// A reader applies the commands with its own code. While its [build](crate::guide::upgrading) is not
+/// the leader's:
+///
+/// - The leader runs its queries, so they stay right. Its `read` may differ.
+/// - The group compares states every 10 s, if there were commands. After a difference, `read` and
+///   `watch` return [`ReaderError::Differs`], until the builds agree and the reader has loaded the
+///   state.
+/// - It stays ready, so that a rollout which begins with the readers can go on.
 #[derive(Clone, derive_more::Debug)]
 #[debug("GroupReader({})", _0.id().fmt_short())]
 pub struct GroupReader<M: StateMachine>(Group<M>);

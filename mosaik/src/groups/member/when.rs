@@ -65,6 +65,8 @@ impl When {
 
     /// Resolves when the group accepts commands from this member, which is then part of it, has
     /// caught up and knows the leader; at once if that is already so.
+    ///
+    /// A member has caught up when it is within 1,000 commands of the leader.
     pub fn online(&self) -> Wait<(), GroupFailure> {
         self.0.online()
     }

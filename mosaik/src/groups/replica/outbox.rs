@@ -24,6 +24,9 @@ pub(crate) const MAX_NAME_BYTES: usize = 256;
 ///
 /// It begins with the group's time at the item's command. So no offset is given out twice, even after a
 /// restore, a recovery or a new founding, which repeat sequence numbers. It prints as `TIME-SEQUENCE`.
+///
+/// Only after the members' clocks were set back can a new item reuse an offset that a restore has
+/// undone.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

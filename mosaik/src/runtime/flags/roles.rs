@@ -15,6 +15,20 @@ pub(crate) struct RoleFlags {
 
     /// Start the wanted number of each role on this machine; `--local-cluster=restart` starts a node
     /// again when it has ended [env: MOSAIK_LOCAL_CLUSTER]
+    ///
+    /// The command ends once all output of its nodes is read. It exits with 1 if a node has failed,
+    /// even one that it has restarted. A node that a signal has killed does not count if a role of the
+    /// command itself returns, since that may kill nodes on purpose. If the command is killed, all
+    /// nodes stop at once, and a temporary directory stays.
+    ///
+    /// systemd learns that the command is ready once each node is ready or has ended with success. The
+    /// command's own readiness waits for that too, except where it runs a role outside systemd.
+    ///
+    /// The console, the address for Prometheus, the advertised address, the secret key and the port to
+    /// listen on apply only to the command's own node. `MOSAIK_NETWORK` does not make the cluster join
+    /// that network, since it may be set for the `mosaik` command, unless the program's `default_env`
+    /// has that variable too. The nodes cannot read standard input, and must stop the processes that
+    /// they start.
     #[arg(
         long,
         id = "mosaik-local-cluster",

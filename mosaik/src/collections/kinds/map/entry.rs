@@ -37,6 +37,9 @@ impl<'m, K: Key, V: Value> MapEntry<'m, K, V> {
     /// Dropping the future does not cancel an attempt that has been submitted. A panic in `change`
     /// propagates to the caller and leaves the map unchanged.
     ///
+    /// Updates and transactions of one node wait for each other once they conflict, for as long as
+    /// those in front keep succeeding. A contended value changes once per round trip.
+    ///
     /// # Errors
     /// [`Error::Conflict`] if every attempt conflicted with another write; otherwise see [`Error`].
     ///

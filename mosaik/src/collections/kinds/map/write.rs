@@ -93,6 +93,14 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// A node that returns from such a silence inserts it again if it is absent, and emits
     /// [`MemberEntriesExpired`](crate::collections::CollectionEvent::MemberEntriesExpired).
     ///
+    /// It does not repeat a transaction or an `execute_many`, whose conditions may no longer hold. It
+    /// may bring back an entry that another node has removed while this one was cut off or far behind,
+    /// because a snapshot does not show whether the entry was removed or expired.
+    ///
+    /// The entry survives if this node closes and reopens the collection within the member timeout. If
+    /// the node restarts with its clock set back, peers cannot tell which run is the later, and the
+    /// entry may stay until the clock is corrected.
+    ///
     /// # Errors
     /// See [`Error`].
     pub fn insert_while_member(&self, key: K, value: V) -> Writing<Version, (K, V)> {

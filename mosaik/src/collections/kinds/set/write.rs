@@ -74,6 +74,8 @@ impl<T: Key> Set<T, true> {
     /// A node that returns from such a silence inserts it again if it is absent, and emits
     /// [`MemberEntriesExpired`](crate::collections::CollectionEvent::MemberEntriesExpired).
     ///
+    /// The edge cases are those of [a map](crate::collections::Map::insert_while_member).
+    ///
     /// # Errors
     /// See [`Error`].
     pub fn insert_while_member(&self, value: T) -> Writing<Version, T> {

@@ -35,6 +35,10 @@ impl<M: StateMachine> Group<M> {
     /// connections fail. Dropping the future discards the response but does not cancel a queued
     /// command.
     ///
+    /// On a follower it takes two round trips, or more if that follower sends over about 160 KiB at
+    /// once. It does not time out while earlier commands of its node keep completing, so that a burst
+    /// is not cut off midway. Add your own timeout where a command must not wait behind one.
+    ///
     /// # Errors
     /// See [`CommandError`], which says for each case whether the command was applied.
     pub fn execute(
@@ -87,7 +91,7 @@ impl<M: StateMachine> Group<M> {
 
     /// Submits a command and waits only until the leader has appended it to its log. If that leader
     /// is lost before the commit, the command is sent again and may get another index. If it refuses the
-    /// command, since the method [keeps panicking](crate::guide::groups#panics), the result is
+    /// command, since the method keeps panicking, the result is
     /// [`CommandError::Panicked`].
     ///
     /// Queueing and cancellation work as in [`Group::execute`].

@@ -120,6 +120,9 @@ impl<M: StateMachine> Group<M> {
     }
 
     /// Returns the leader known to this member, which may be stale if it has lost contact.
+    ///
+    /// Each group prefers another voter as its leader. When that voter returns or joins, the leader
+    /// hands the group back, if its own node leads at least two groups more.
     #[must_use]
     pub fn leader(&self) -> Option<PeerId> {
         self.core().condition().leader
@@ -164,6 +167,8 @@ impl<M: StateMachine> Group<M> {
     /// has never been. That is the last heartbeat of a leader with a quorum whose commits this node has applied,
     /// while it was [online](When::online). So it stays near the heartbeat interval, and grows on a node that
     /// lags or is cut off.
+    ///
+    /// Members, readers and collections publish it as `mosaik.groups.staleness_seconds`.
     #[must_use]
     pub fn staleness(&self) -> Duration {
         staleness(self.core())

@@ -149,6 +149,27 @@ impl<M: StateMachine> Group<M> {
     /// # Errors
     /// [`OperateError::Timeout`] if no leader has confirmed it within `forward_timeout`; repeating it is safe.
     /// [`OperateError::GroupTerminated`] if the group has ended on this node.
+    ///
+    /// # Tokens, offsets and backups
+    /// Outbox offsets contain a time and must never decrease, so this does not correct
+    /// `Offset::timestamp`. A backup with keys of `once`, periodic timers, deadlines or an outbox
+    /// records the group's time, with this correction. A group that restores it jumps to that time, if
+    /// its own is over a minute behind.
+    ///
+    /// A backup from before the time went ahead lacks the lock tokens and offsets given out since, of
+    /// which `mosaik restore` reminds you. [Raise them](crate::guide::groups#setting-the-time-back)
+    /// before the restore, with `mosaik groups raise-tokens`, which has the requirements of
+    /// `mosaik groups reset-time`. The group's time stays right, but leases, keys and items age as they
+    /// did when it went ahead.
+    ///
+    /// If you raise them later, restart the holders of locks, which keep their tokens. Until then, a
+    /// process that has held a token from over a minute later logs an error. Named subscribers start
+    /// again from their cursors, or from the oldest item if a late `done` has overwritten the restored
+    /// cursor. Other subscribers miss the new items, and the members log that.
+    ///
+    /// The tokens of [`while_leader`](Self::while_leader) contain the founder's clock at the founding.
+    /// If that was ahead, it warns once you have reset the time. After a restore, reset the systems
+    /// that compare those tokens.
     pub async fn reset_time(&self) -> Result<Duration, OperateError> {
         time_reset::reset(self.core(), None).await
     }

@@ -42,6 +42,20 @@ impl<M: StateMachine> Group<M> {
     ///   confirmed it or this member did not catch up. Also for any query before an
     ///   [awaited restore](crate::network::NetworkBuilder::await_restore).
     /// - [`QueryError::GroupTerminated`] if the group has ended on this node, or was never joined.
+    ///
+    /// # Slow queries
+    /// A strong query, or a client's, gets a thread of its own, unless its method is called very often
+    /// and has always been quick of late. Such a method, weak queries and `read` closures block a
+    /// thread of the runtime. So one that takes a second can stall other groups and cause an election.
+    ///
+    /// A log entry, such as a command or a checkpoint, waits for the queries that are running. Later
+    /// queries that need a thread wait for that entry, or for a free thread. These waits count towards
+    /// their timeouts. For a member's own query, `query_timeout` limits only the time until it begins.
+    ///
+    /// A query that holds an entry back for five times `query_timeout` counts as a command that hangs.
+    /// A few seconds later the member goes offline, and another one leads. Its node stays ready, since
+    /// a command that hangs on all members would otherwise take all nodes out of service. Restart the
+    /// node if the query never returns.
     pub fn query(
         &self,
         query: M::Query,
@@ -92,6 +106,8 @@ impl<M: StateMachine> Group<M> {
     /// The closure should be quick, because this member applies no command while it runs. It must
     /// not call `read` or [`query`](Group::query) on the group: pending commands would wait for the
     /// outer call, and the inner call for them, which deadlocks.
+    ///
+    /// Even a follower that has caught up may apply a command about 2 ms after the leader does.
     pub fn read<R>(&self, read: impl FnOnce(&M) -> R) -> R {
         self.shared().read(|state, _| read(state))
     }

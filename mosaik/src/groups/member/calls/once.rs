@@ -17,6 +17,9 @@ const KEPT: Duration = Duration::from_secs(3600);
 /// Any serde value converts to one, and values with the same encoding are the same key. All callers of a
 /// group share its keys. The group keeps each for an hour from its first use, unless
 /// [`keep_for`](Self::keep_for) says otherwise.
+///
+/// The key of a command that has panicked can be used again. A repeated write of a collection returns
+/// the collection's current `Version`, not that of the first write.
 #[derive(Clone, Debug)]
 pub struct OnceKey {
     digest: Result<[u8; 16], EncodeError>,

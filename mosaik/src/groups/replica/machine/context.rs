@@ -189,6 +189,31 @@ impl ApplyContext {
 
     /// The [group's time](crate::guide::groups#the-groups-time) when the command was logged, in whole
     /// microseconds. It goes back only by [`Group::reset_time`](crate::Group::reset_time).
+    ///
+    /// # With wrong clocks
+    /// A minority of wrong clocks shifts the group's time by at most 0.1 s plus a round trip. A leader
+    /// whose clock differs from the majority's by more than `max_time_drift` (50 s) steps down.
+    ///
+    /// | most clocks are | the group's time |
+    /// |---|---|
+    /// | ahead by up to a minute | runs 2% faster until it has caught up. The leases of locks and jobs still last their full length. |
+    /// | further ahead | jumps forward after 5 s. A lease or entry whose deadline has passed expires within a minute, possibly at once. |
+    /// | behind by up to a minute | runs 2% slower until it is only 5 s ahead, and then stands still until the clocks catch up. |
+    /// | further behind | stays ahead, and the leader warns. Leases keep their lengths, but a deadline from a system clock is reached early. |
+    ///
+    /// Three cases differ:
+    ///
+    /// - In a group of one, the time jumps forward as soon as the member's clock does. It does not if
+    ///   the member has [reformed](crate::guide::quorums#reforming) the group alone, and not restarted
+    ///   since.
+    /// - A group that starts with two members whose clocks disagree follows the one that is behind.
+    ///   When more members arrive, the time may jump forward, so keys of `once`, outbox items and
+    ///   leases can expire early. The leader warns of a jump of over a minute.
+    /// - If the leader's node has just started, the time jumps to the members' clocks, because the
+    ///   leader cannot know how long the group was down. In case the time was only lagging, a member
+    ///   that begins to lead within a minute extends the leases of locks and jobs by the jump, up to a
+    ///   minute. Meanwhile no other entry of that collection or struct expires, because they expire in
+    ///   the order of their deadlines.
     pub const fn timestamp(&self) -> DateTime<Utc> {
         self.time
     }

@@ -93,6 +93,21 @@ use crate::{
 ///
 /// Snapshots and the recovery from a panic rely on `Clone`, so a clone must share nothing that commands
 /// change. It is cheap with the collections of [`imbl`], and a deep copy with those of the standard library.
+///
+/// # Recovery from a panic
+/// A member returns to a recent clone, and applies the commands since then again. It serves no reads
+/// meanwhile. That takes up to 10 ms for a small state, and about four times as long as a clone for a
+/// large one.
+///
+/// With an `Arc<Mutex<_>>` in the state, commands change its clones too, also one that is being written
+/// as a snapshot. A member that notices this warns, and applies nothing while it copies the state for a
+/// snapshot or a checkpoint. It then undoes panics from its last snapshot, which is slower.
+///
+/// It checks each clone until the state exceeds 64 KiB, since a check encodes the state twice. A larger
+/// state counts as shared if serde shows a lock or an atomic in its type. Since `from` and `with` hide
+/// those, a state of up to 32 MiB is also checked after a snapshot was loaded, and at each panic unless
+/// there is a flood of them. That check misses what only the panicking command has changed, so the
+/// member warns at its first panic in a state of over 64 KiB.
 pub trait StateMachine: Sized + Clone + Send + Sync + 'static {
     /// A command that changes the state.
     type Command: Command;
@@ -164,7 +179,7 @@ pub trait StateMachine: Sized + Clone + Send + Sync + 'static {
     fn query(&self, query: Self::Query) -> Self::QueryResult;
 
     /// Encodes the state, on a thread of its own. For serde types: [`encode_state`]. A small state is also
-    /// encoded between commands, to [check its clones](crate::guide::groups#panics).
+    /// encoded between commands, to [check its clones](StateMachine#recovery-from-a-panic).
     ///
     /// If this fails or panics, or `restore` refuses the result, no snapshot is taken, and the next attempt follows after another
     /// `snapshot_every` commands. The log is not compacted until one succeeds.

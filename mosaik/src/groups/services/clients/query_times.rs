@@ -11,7 +11,8 @@ use crate::{groups::MemberState, util::sync::Mutex};
 
 /// The time from which a run counts as slow.
 const SLOW: Duration = Duration::from_millis(20);
-/// The number of quick runs in a row after which a kind counts as quick.
+/// The number of quick runs in a row after which a kind counts as quick. After as many without a
+/// `BUSY_PAUSE` it is busy, and runs in the task of its caller, which saves the change of threads.
 const QUICK_RUNS: u32 = 100;
 /// The longest pause between the runs of a busy kind. Beside a longer one, a change of threads costs little.
 const BUSY_PAUSE: Duration = Duration::from_millis(10);

@@ -65,6 +65,17 @@ pub enum OutboxError {
     },
     /// This program's type cannot hold one item, such as a new variant. Polling again skips it, and the next
     /// subscription of this name that can decode it gets it first. A subscriber that ends here gets it again.
+    ///
+    /// The group remembers each item that a named subscriber skips, and `mosaik cursors` shows them.
+    /// Such an item arrives after items with greater offsets. If you drop it without `done`, it waits
+    /// for the subscription after that. To give such items up, move the cursor to where it is, or
+    /// further.
+    ///
+    /// When one is trimmed, the leader logs a warning. The subscriber gets no `Trimmed`, because it may
+    /// have skipped the item on purpose.
+    ///
+    /// An outbox remembers items while they and its subscribers number under 512. Beyond that, the
+    /// subscriber logs an error with the offset, so that you can move its cursor back.
     #[error(
         "the item {offset} cannot be read: {reason}; run types that hold it, or poll again to pass it"
     )]

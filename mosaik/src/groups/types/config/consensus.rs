@@ -25,6 +25,11 @@ pub(crate) const MAX_TRANSFER_BYTES: u64 = 2 << 40;
 /// delay lies between `election_timeout` and the leader timeout. With a leader timeout under 1 s, the
 /// two together take at most 1 s and the jitter.
 ///
+/// A member on disk can be restarted with any new interval and timeouts, if its previous settings
+/// matched the founder's. While a rollout changes the election timeouts, each member trusts its own. So
+/// two may both act as leader, for at most the longer of the two leader timeouts. Their fencing tokens
+/// differ.
+///
 /// ```
 /// use std::time::Duration;
 /// use mosaik::groups::ConsensusConfig;
@@ -57,6 +62,22 @@ pub struct ConsensusConfig {
     /// once every node that announces the group has responded. A node with hundreds of groups waits up
     /// to 30 s longer for those, and so does a node that [expects members](crate::guide::deploying#starting-without-peers),
     /// for up to 45 s. Default 1 s.
+    ///
+    /// A member on disk likewise waits before it reforms its group. The 45 s count from the node's
+    /// start.
+    ///
+    /// | the node expects members | until | at most |
+    /// |---|---|---|
+    /// | if it has a bootstrap node other than itself | one responds | 45 s |
+    /// | if its data directory remembers members that local discovery does not find | it meets another member | 45 s |
+    /// | if it uses the DHT with a network secret or `--dht-node` | its first lookup ends, after about 2 s | 45 s |
+    /// | if a first peer is connecting | it has that peer's catalog | 10 s |
+    /// | if it has met its first peer by a bootstrap address | that address's other peers have had time to redial | 1 s |
+    /// | if a peer announces the group | it has tried to reach that member, and was not refused | three times this delay |
+    ///
+    /// The only bootstrap node learns that it has restarted only if a peer dials it within this delay.
+    /// That fails after ten minutes of downtime, at another address, or while all its peers are paused
+    /// or cut off.
     pub bootstrap_delay: Duration,
     /// The time that a command may wait for a leader and for its response, counted from the last
     /// response to an earlier command of this node, so that a burst waits. It then fails with
@@ -88,11 +109,30 @@ pub struct ConsensusConfig {
     /// The [size of the state](crate::guide::groups#large-states), in encoded bytes, beyond which a collection
     /// that this member leads refuses to grow. `status` warns from 80 %, also for a state machine. At most
     /// 1 TiB; default 4 GiB.
+    ///
+    /// The size leaves out a collection's leases and expiry times. In a full collection you can still
+    /// remove entries, use locks, read topics and process jobs. Concurrent writes or a merge after a
+    /// split can push it over the limit. A member refuses a snapshot or backup that exceeds both 8 GiB
+    /// and twice this limit.
     #[serde(default = "default_state_limit")]
     pub state_limit: u64,
     /// The size of the [keys of `once`](crate::guide::services#once-for-a-key), while this member leads. A key
     /// counts as 100 bytes and its response, and one node gets at most half. At most 4 GiB, or a higher
     /// `state_limit`; default 2 GiB.
+    ///
+    /// One node's keys may fill half of the space that other nodes' keys leave free. Its calls then
+    /// fail with `OnceError::Full`. All keys that are kept for over a day count as those of one more
+    /// node. `mosaik status` warns at 80 % of a share. These rates stay below that:
+    ///
+    /// | keys kept for | response | writes a second, if one node writes | of each node, if three write |
+    /// |---|---|---|---|
+    /// | an hour | 10 bytes | 2,100 | 1,050 |
+    /// | an hour | 130 bytes | 1,000 | 500 |
+    /// | a day | 10 bytes | 90 | 45 |
+    ///
+    /// The counted size is about the keys' memory, since snapshots share them, though less if
+    /// `keep_for` differs from call to call. Like the state, they are copied for a backup, and a member
+    /// holds a snapshot that it has loaded until it makes the next.
     #[serde(default = "default_once_limit")]
     pub once_limit: u64,
     /// The longest [`keep_for`](crate::groups::OnceKey::keep_for) of a key, while this member leads. Below an
