@@ -120,7 +120,7 @@ pub struct ConsensusConfig {
     /// counts as 100 bytes and its response, and one node gets at most half. At most 4 GiB, or a higher
     /// `state_limit`; default 2 GiB.
     ///
-    /// One node's keys may fill half of the space that other nodes' keys leave free. Its calls then
+    /// One node's keys may fill half of the space that other nodes' keys leave free. Further calls
     /// fail with `OnceError::Full`. All keys that are kept for over a day count as those of one more
     /// node. `mosaik status` warns at 80 % of a share. These rates stay below that:
     ///
