@@ -168,6 +168,13 @@ impl Readiness {
 
     /// Declares that the program has opened all its groups and collections. The node then does not
     /// wait, for up to 10 s, for those that only its peers or its disk have.
+    ///
+    /// ```no_run
+    /// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+    /// let stock = mosaik::collections::Map::<String, u64>::new(&network, "shop.stock");
+    /// network.readiness().opened_all();
+    /// # Ok(()) }
+    /// ```
     pub fn opened_all(&self) {
         self.0.send_modify(|state| state.has_opened_all = true);
     }

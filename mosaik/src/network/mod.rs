@@ -236,6 +236,13 @@ impl Network {
     /// `#[mosaik::main]` does both at SIGTERM and Ctrl-C.
     ///
     /// Cancel safe: once the future is polled, the drain continues in the background.
+    ///
+    /// ```no_run
+    /// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+    /// network.drain().await;
+    /// network.shutdown().await;
+    /// # Ok(()) }
+    /// ```
     pub fn drain(&self) -> impl Future<Output = ()> + Send + 'static + use<> {
         let shutdown = self.shutdown.clone();
         let tasks = self.tasks.clone();

@@ -55,6 +55,20 @@ pub trait ChangeSource: CollectionKind {
 ///
 /// To read the current contents and then every later change, take a snapshot with `iter()` and call
 /// `changes_since(iter.version())`.
+///
+/// ```no_run
+/// use mosaik::futures::StreamExt;
+///
+/// # async fn example(scores: mosaik::collections::Map<String, u64>) -> anyhow::Result<()> {
+/// let mut changes = scores.changes();
+/// while let Some(next) = changes.next().await {
+///     match next {
+///         Ok(change) => println!("{}: {:?}", change.version, change.change),
+///         Err(_lagged) => println!("missed some; there are {} scores", scores.len()),
+///     }
+/// }
+/// # Ok(()) }
+/// ```
 #[derive(derive_more::Debug)]
 #[must_use = "streams do nothing unless polled"]
 pub struct Changes<K: ChangeSource> {

@@ -20,6 +20,19 @@ pub struct Writes<C>(pub(crate) C);
 ///
 /// A read asks a member, and sees every write that was acknowledged before it. Its error is
 /// [`Error::Offline`](crate::collections::Error::Offline) if none answers within `query_timeout`.
+///
+/// ```no_run
+/// use mosaik::collections::Map;
+///
+/// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+/// let scores = Map::<String, u64>::client(&network, "scores");
+/// scores.insert("alice".into(), 100).await?;
+/// let score = scores.get(&"alice".into()).await?;
+///
+/// // This saves a round trip, and may miss the latest writes of other nodes.
+/// let score = scores.weak().get(&"bob".into()).await?;
+/// # Ok(()) }
+/// ```
 #[derive(Clone, Debug)]
 pub struct CollectionClient<C>(pub(crate) Writes<C>);
 
@@ -39,6 +52,16 @@ impl<C: WithTimeout> WithTimeout for CollectionClient<C> {
 
 /// Creates the clients of a `#[replicated]` struct or of a `collection!`, with the declared options. It
 /// is a trait so that a type's own `client` wins.
+///
+/// ```no_run
+/// use mosaik::collections::{ConnectStruct, Map};
+///
+/// mosaik::collection!(Scores = Map<String, u64>, "game.scores");
+///
+/// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+/// Scores::client(&network).insert("alice".into(), 100).await?;
+/// # Ok(()) }
+/// ```
 pub trait ConnectStruct {
     /// The [`CollectionClient`] of a `collection!`. That of a struct has one for each field, `execute`,
     /// `execute_many`, `execute_once` and `online`.

@@ -81,6 +81,16 @@ pub trait CollectionWriter {
 /// The handle by which a defined collection is read.
 pub type ReaderOf<C> = <C as CollectionReader>::Reader;
 /// The handle by which a defined collection is written.
+///
+/// ```no_run
+/// use mosaik::collections::{Map, WriterOf};
+///
+/// mosaik::collection!(Scores = Map<String, u64>, "game.scores");
+///
+/// struct Game {
+///     scores: WriterOf<Scores>,
+/// }
+/// ```
 pub type WriterOf<C> = <C as CollectionWriter>::Writer;
 
 macro_rules! definition {

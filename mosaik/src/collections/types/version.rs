@@ -21,6 +21,20 @@ use crate::groups::Index;
 /// does not detect: the writers have lost all record of them. A reader that still has them loads the
 /// state again, and emits `Replaced`. Behind a compacted log, it notices the loss by the writes of the
 /// last 512 processes.
+///
+/// ```no_run
+/// # async fn example(scores: mosaik::collections::Map<String, u64>, reader: mosaik::collections::Map<String, u64, false>) -> anyhow::Result<()> {
+/// let version = scores.insert("alice".into(), 100).await?;
+/// let bookmark = scores.bookmark();
+///
+/// // On another node:
+/// reader.when().reaches(version).await;
+/// // Or later, when the collection may have been restored:
+/// if let Some(bookmark) = bookmark {
+///     reader.reach_bookmark(bookmark).await?;
+/// }
+/// # Ok(()) }
+/// ```
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]

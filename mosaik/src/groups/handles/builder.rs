@@ -201,6 +201,15 @@ impl<'g> GroupBuilder<'g> {
     /// The tickets that a `#[group_state]` requires hold beside those of this builder, and its other
     /// options are the builder's defaults. The exceptions are `quorum`, `on_rivals`, `max_voters`,
     /// `expected_founders` and `storage`: set those here.
+    ///
+    /// ```no_run
+    /// use mosaik::groups::{GroupKey, Quorum};
+    ///
+    /// # async fn example<M: mosaik::groups::StateMachine>(network: mosaik::Network, machine: M) -> anyhow::Result<()> {
+    /// let builder = network.groups().with_key(GroupKey::from_file("ledger.key")?);
+    /// let group = builder.with_state_machine(machine).with_quorum(Quorum::Strict(3)).try_join()?;
+    /// # Ok(()) }
+    /// ```
     pub fn with_state_machine<SM: StateMachine>(self, machine: SM) -> GroupBuilder<'g, SM> {
         let Self { groups, key, options, .. } = self;
         GroupBuilder { groups, key, options, machine }
@@ -350,6 +359,15 @@ impl<M> GroupBuilder<'_, M> {
     }
 
     /// Sets the consensus timing. Default: [`ConsensusConfig::default`].
+    ///
+    /// ```no_run
+    /// use mosaik::groups::ConsensusConfig;
+    ///
+    /// # async fn example(builder: mosaik::groups::GroupBuilder<'_>) -> anyhow::Result<()> {
+    /// let config = ConsensusConfig::builder().with_state_limit(16 << 30).build()?;
+    /// let builder = builder.with_consensus_config(config);
+    /// # Ok(()) }
+    /// ```
     pub const fn with_consensus_config(mut self, consensus: ConsensusConfig) -> Self {
         self.options.consensus = Some(consensus);
         self
@@ -372,6 +390,15 @@ impl<M> GroupBuilder<'_, M> {
 
     /// Sets the storage for the log and snapshots, which must be the same on all members. Default:
     /// that of the [node](crate::network::NetworkBuilder::with_storage).
+    ///
+    /// ```no_run
+    /// use mosaik::groups::Storage;
+    ///
+    /// # async fn example(builder: mosaik::groups::GroupBuilder<'_>) -> anyhow::Result<()> {
+    /// // The node needs a data directory.
+    /// let builder = builder.with_storage(Storage::Disk);
+    /// # Ok(()) }
+    /// ```
     pub fn with_storage(mut self, storage: Storage) -> Self {
         self.options.storage = Some(storage);
         self
@@ -428,6 +455,15 @@ impl<M> GroupBuilder<'_, M> {
 
     /// Sets the moment at which the group switches to newer types. Default: that of the
     /// [node](crate::groups::Config::upgrade).
+    ///
+    /// ```no_run
+    /// use mosaik::groups::Upgrade;
+    ///
+    /// # async fn example(builder: mosaik::groups::GroupBuilder<'_>) -> anyhow::Result<()> {
+    /// // The group keeps its types until `Group::upgrade` is called, so a rollback stays possible.
+    /// let builder = builder.with_upgrade(Upgrade::ByHand);
+    /// # Ok(()) }
+    /// ```
     pub const fn with_upgrade(mut self, upgrade: Upgrade) -> Self {
         self.options.upgrade = Some(upgrade);
         self
@@ -439,6 +475,14 @@ impl<M> GroupBuilder<'_, M> {
     ///
     /// The group checks the tickets every 30 s. When one expires within 30 s, or the group is in a
     /// trust zone, it checks four times a second.
+    ///
+    /// ```no_run
+    /// use mosaik::tickets::SharedKey;
+    ///
+    /// # async fn example(builder: mosaik::groups::GroupBuilder<'_>, secret: &str) -> anyhow::Result<()> {
+    /// let builder = builder.require_ticket(SharedKey::new(secret));
+    /// # Ok(()) }
+    /// ```
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.options.validators.push(tickets::required(validator));
         self

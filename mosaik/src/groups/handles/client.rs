@@ -113,6 +113,17 @@ impl<M: StateMachine> Client<M> {
     /// Waits until the group serves, and returns its present history. Call it before you read what you rely on,
     /// and read that again when the history has [ended](GroupHistory::ended).
     ///
+    /// ```no_run
+    /// # async fn example<M: mosaik::groups::StateMachine>(client: mosaik::groups::Client<M>) -> anyhow::Result<()> {
+    /// # async fn load_cache() {}
+    /// loop {
+    ///     let history = client.history().await?;
+    ///     load_cache().await;
+    ///     history.ended().await;
+    /// }
+    /// # }
+    /// ```
+    ///
     /// # Errors
     /// If this node stops first.
     pub fn history(

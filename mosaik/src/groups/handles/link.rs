@@ -109,6 +109,22 @@ impl<M: GroupStateImplBlock> Client<M> {
     /// Returns a handle whose reads a member answers without asking the others. They may miss the latest
     /// writes of other nodes. They see this client's acknowledged writes, except across the split of an
     /// elastic group.
+    ///
+    /// ```no_run
+    /// # #[mosaik::group_state("docs.counter", quorum = 3)]
+    /// # #[derive(Clone, Default)]
+    /// # struct Counter(u64);
+    /// # #[mosaik::group_state]
+    /// # impl Counter {
+    /// #     pub fn add(&mut self, by: u64) -> u64 { self.0 += by; self.0 }
+    /// #     pub fn total(&self) -> u64 { self.0 }
+    /// # }
+    /// # async fn example(counter: mosaik::groups::ClientOf<Counter>) -> anyhow::Result<()> {
+    /// let weak = counter.weak();
+    /// let total = weak.total().await?;
+    /// println!("{total}, as of {:?}", weak.version_seen());
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn weak(&self) -> ClientOf<M> {
         M::__over(self.with_weak_queries())
@@ -133,6 +149,23 @@ pub trait Connect: GroupStateStruct + GroupStateImplBlock {
 
     /// Returns a client without the key, for a group that declares `clients = validator`. Members have
     /// the id in [`Group::id`].
+    ///
+    /// ```no_run
+    /// use mosaik::groups::Connect;
+    ///
+    /// # #[mosaik::group_state("docs.counter", quorum = 3)]
+    /// # #[derive(Clone, Default)]
+    /// # struct Counter(u64);
+    /// # #[mosaik::group_state]
+    /// # impl Counter {
+    /// #     pub fn add(&mut self, by: u64) -> u64 { self.0 += by; self.0 }
+    /// #     pub fn total(&self) -> u64 { self.0 }
+    /// # }
+    /// # async fn example(network: mosaik::Network, group_id: mosaik::groups::GroupId) -> anyhow::Result<()> {
+    /// let counter = Counter::client_by_ticket(&network, group_id);
+    /// counter.add(5).await?;
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     fn client_by_ticket(network: &Network, group: GroupId) -> ClientOf<Self> {
         let builder = Self::__declare(network.groups().with_key(group));
@@ -174,6 +207,23 @@ impl<M: GroupStateStruct + GroupStateImplBlock> Observe for M {}
 /// Opens a `#[group_state]` with further options. It is a trait so that a type's own functions win.
 pub trait Configure: GroupStateStruct + GroupStateImplBlock {
     /// Like the generated `join`. `configure` gets a builder with the attribute's options.
+    ///
+    /// ```no_run
+    /// use mosaik::groups::{Configure, GroupKey};
+    ///
+    /// # #[mosaik::group_state("docs.counter", quorum = 3)]
+    /// # #[derive(Clone, Default)]
+    /// # struct Counter(u64);
+    /// # #[mosaik::group_state]
+    /// # impl Counter {
+    /// #     pub fn add(&mut self, by: u64) -> u64 { self.0 += by; self.0 }
+    /// #     pub fn total(&self) -> u64 { self.0 }
+    /// # }
+    /// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
+    /// let key = GroupKey::from_file("counter-7.key")?;
+    /// let counter = Counter::join_as(&network, key, |group| group.with_name("counter-7").join_only());
+    /// # Ok(()) }
+    /// ```
     #[must_use = "the group is left when its last handle is dropped"]
     fn join_as(
         network: &Network,

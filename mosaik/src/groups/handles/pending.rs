@@ -25,6 +25,17 @@ impl<M: StateMachine> Pending<M> {
     ///
     /// Dropping the future does not cancel the command, but loses its response.
     ///
+    /// ```no_run
+    /// use mosaik::groups::CommandError;
+    ///
+    /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>, command: M::Command) -> anyhow::Result<()> {
+    /// let response = match group.execute(command).await {
+    ///     Err(CommandError::Timeout(pending)) => pending.retry().await?.responses.remove(0),
+    ///     outcome => outcome?.response,
+    /// };
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// Those of [`Group::execute`](crate::groups::Group::execute), except `Offline`. Returns
     /// [`CommandError::Lost`] if the group has forgotten this node's client session meanwhile.

@@ -99,6 +99,24 @@ impl<M: StateMachine> GroupReader<M> {
 
     /// Like [`Group::watch`], with the errors of [`read`](Self::read). The stream waits until the
     /// state is loaded, and goes on after [`ReaderError::Differs`].
+    ///
+    /// ```no_run
+    /// use mosaik::futures::TryStreamExt;
+    ///
+    /// # #[mosaik::group_state("docs.counter", quorum = 3)]
+    /// # #[derive(Clone, Default)]
+    /// # struct Counter(u64);
+    /// # #[mosaik::group_state]
+    /// # impl Counter {
+    /// #     pub fn add(&mut self, by: u64) { self.0 += by }
+    /// # }
+    /// # async fn example(counter: mosaik::groups::GroupReaderOf<Counter>) -> anyhow::Result<()> {
+    /// let mut totals = counter.watch(|state| state.0);
+    /// while let Some(total) = totals.try_next().await? {
+    ///     println!("the total is {total}");
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn watch<T: Clone + PartialEq + Send + 'static>(
         &self,
         view: impl Fn(&M) -> T + Send + 'static,
@@ -136,6 +154,12 @@ impl<M: StateMachine> GroupReader<M> {
     /// Makes the node unready while the [staleness](Self::staleness) exceeds `limit`, as checked at each
     /// heartbeat. Without it, a reader that is cut off stays ready. Choose at least 5 s: a healthy reader's
     /// staleness reaches a few heartbeats, or 2 s if it tails a member, and grows during an election.
+    ///
+    /// ```no_run
+    /// # async fn example<M: mosaik::groups::StateMachine>(reader: mosaik::groups::GroupReader<M>) -> anyhow::Result<()> {
+    /// reader.set_max_staleness(std::time::Duration::from_secs(30));
+    /// # Ok(()) }
+    /// ```
     pub fn set_max_staleness(&self, limit: Duration) {
         self.0.core().limit_staleness(limit);
     }

@@ -67,12 +67,26 @@ impl When {
     /// caught up and knows the leader; at once if that is already so.
     ///
     /// A member has caught up when it is within 1,000 commands of the leader.
+    ///
+    /// ```no_run
+    /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>) -> anyhow::Result<()> {
+    /// // Without `or_ended`, this would wait for ever on a group that has ended.
+    /// group.when().online().or_ended().await?;
+    /// # Ok(()) }
+    /// ```
     pub fn online(&self) -> Wait<(), GroupFailure> {
         self.0.online()
     }
 
     /// Resolves when this member is online, and the group has [switched](crate::guide::upgrading) to
     /// its types; at once if that is already so.
+    ///
+    /// ```no_run
+    /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>, new_command: M::Command) -> anyhow::Result<()> {
+    /// group.when().upgraded().await;
+    /// group.execute(new_command).await?;
+    /// # Ok(()) }
+    /// ```
     pub fn upgraded(&self) -> Wait<(), GroupFailure> {
         self.0.wait_for_status(|seen| seen.is_upgraded.then_some(()))
     }
@@ -84,6 +98,16 @@ impl When {
 
     /// Returns the reason why a command of this node would not take effect now, in the words of
     /// `mosaik status`. Call it after an error `Offline`, which holds none.
+    ///
+    /// ```no_run
+    /// use mosaik::groups::CommandError;
+    ///
+    /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>, command: M::Command) -> anyhow::Result<()> {
+    /// if let Err(CommandError::Offline(_)) = group.execute(command).await {
+    ///     eprintln!("not applied: {}", group.when().refusal().unwrap_or_default());
+    /// }
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn refusal(&self) -> Option<String> {
         self.0.refusal(Access::Write)

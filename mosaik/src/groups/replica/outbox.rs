@@ -198,6 +198,12 @@ impl<T: Clone> Outbox<T> {
 
     /// Converts the items, and keeps their offsets and the subscribers' cursors. A migration must use it:
     /// a new outbox would begin again.
+    ///
+    /// ```no_run
+    /// # async fn example(euros: mosaik::groups::Outbox<u32>) -> anyhow::Result<()> {
+    /// let cents: mosaik::groups::Outbox<u64> = euros.map(|amount| u64::from(amount) * 100);
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn map<U: Clone>(self, mut convert: impl FnMut(T) -> U) -> Outbox<U> {
         let Self { items, trimmed, subscribers, now_us } = self;

@@ -430,6 +430,17 @@ impl<K: Key> LockGuard<K> {
     }
 
     /// Resolves when [`is_held`](Self::is_held) is false. Cancel safe.
+    ///
+    /// ```no_run
+    /// # async fn example(exports: mosaik::collections::Locks<String>) -> anyhow::Result<()> {
+    /// # async fn upload(_token: u64) {}
+    /// let guard = exports.lock("may".into()).await?;
+    /// tokio::select! {
+    ///     () = upload(guard.token()) => println!("uploaded"),
+    ///     () = guard.lost() => println!("another node may have the lock"),
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn lost(&self) {
         let mut valid_until = self.valid_until.clone();
         while self.is_held() {

@@ -80,6 +80,14 @@ impl<K: Key> Locks<K, true> {
     /// Waits for a lock, runs `work` with its fencing token, and releases it. If the lock is lost, the
     /// future of `work` is dropped, by this node's clock before the lease ends.
     ///
+    /// ```no_run
+    /// # async fn example(exports: mosaik::collections::Locks<String>) -> anyhow::Result<()> {
+    /// # async fn upload(_token: u64) -> anyhow::Result<()> { Ok(()) }
+    /// // The first error is that of the lock, the second that of the work.
+    /// exports.while_holding("may".into(), async |token| upload(token).await).await??;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`LockError::Lost`], and those of [`Locks::lock`].
     pub async fn while_holding<F: Future>(
@@ -144,6 +152,28 @@ in_transactions! {
 impl<K: Key> LockTx<'_, K> {
     /// Returns true if the key's holder has this token. Pass it to `require`: the transaction is then
     /// applied only while the lock is held.
+    ///
+    /// ```no_run
+    /// # mod example {
+    /// use mosaik::collections::{Locks, Set};
+    ///
+    /// #[mosaik::replicated("exports", quorum = 3)]
+    /// struct Exports {
+    ///     locks: Locks<String>,
+    ///     finished: Set<String>,
+    /// }
+    ///
+    /// async fn finish(exports: &ExportsWriter, month: String, token: u64) -> anyhow::Result<()> {
+    ///     let finished = exports.transaction(|tx| {
+    ///         tx.require(tx.locks().holds(&month, token), "the lock is lost")?;
+    ///         tx.finished().insert(month.clone());
+    ///         Ok(())
+    ///     });
+    ///     finished.await?;
+    ///     Ok(())
+    /// }
+    /// # }
+    /// ```
     #[must_use]
     pub fn holds(&self, key: &K, token: u64) -> bool {
         self.0.query::<Option<u64>>(op::TOKEN, |out| put_value(out, key)) == Some(token)

@@ -17,6 +17,16 @@ use crate::{
 };
 
 /// A write of a [`Map`](super::Map) as a value. Each variant acts like the method of the same name.
+///
+/// ```no_run
+/// use mosaik::collections::MapCommand;
+///
+/// # async fn example(scores: mosaik::collections::Map<String, u64>) -> anyhow::Result<()> {
+/// // Both take effect together.
+/// let rename = vec![MapCommand::Remove("bob".into()), MapCommand::Insert("robert".into(), 80)];
+/// scores.execute_many(rename).await?;
+/// # Ok(()) }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum MapCommand<K, V> {

@@ -101,6 +101,13 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// the node restarts with its clock set back, peers cannot tell which run is the later, and the
     /// entry may stay until the clock is corrected.
     ///
+    /// ```no_run
+    /// # async fn example(workers: mosaik::collections::Map<String, String>) -> anyhow::Result<()> {
+    /// // The other nodes see this entry for as long as this node runs.
+    /// workers.insert_while_member("worker-7".into(), "10.0.0.7:8080".into()).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// See [`Error`].
     pub fn insert_while_member(&self, key: K, value: V) -> Writing<Version, (K, V)> {
@@ -114,6 +121,12 @@ impl<K: Key, V: Value> Map<K, V, true> {
     /// Up to 4 MiB form one atomic write. Larger input is split into consecutive writes, and the
     /// version of the last is returned.
     ///
+    /// ```no_run
+    /// # async fn example(scores: mosaik::collections::Map<String, u64>) -> anyhow::Result<()> {
+    /// scores.extend([("alice".into(), 100), ("bob".into(), 80)]).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// See [`Error`]; the entries that were not written are returned in the error.
     pub fn extend<I>(&self, entries: I) -> Extending<(K, V)>
@@ -125,6 +138,18 @@ impl<K: Key, V: Value> Map<K, V, true> {
 
     /// Sets `key` to `new` if its value is `expected`; `None` means the key is absent. Values are
     /// compared by their encodings.
+    ///
+    /// ```no_run
+    /// use mosaik::collections::Error;
+    ///
+    /// # async fn example(scores: mosaik::collections::Map<String, u64>) -> anyhow::Result<()> {
+    /// match scores.compare_and_set("alice".into(), Some(100), Some(120)).await {
+    ///     Ok(version) => println!("written at {version}"),
+    ///     Err(Error::Mismatch(_)) => println!("the score is not 100"),
+    ///     Err(error) => return Err(error.into()),
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`Error::Mismatch`] if it has another value; otherwise see [`Error`].

@@ -170,6 +170,29 @@ in_transactions! {
 
 impl<T: Value> TopicTx<'_, T> {
     /// Appends an item, which is committed with the transaction's other writes.
+    ///
+    /// ```no_run
+    /// # mod example {
+    /// use mosaik::collections::{Set, Topic};
+    ///
+    /// #[mosaik::replicated("shop", quorum = 3)]
+    /// struct Shop {
+    ///     sold: Set<u32>,
+    ///     sales: Topic<u32>,
+    /// }
+    ///
+    /// async fn sell(shop: &ShopWriter, seat: u32) -> anyhow::Result<()> {
+    ///     let sold = shop.transaction(|tx| {
+    ///         tx.require(!tx.sold().contains(&seat), "the seat is sold")?;
+    ///         tx.sold().insert(seat);
+    ///         tx.sales().push(seat);
+    ///         Ok(())
+    ///     });
+    ///     sold.await?;
+    ///     Ok(())
+    /// }
+    /// # }
+    /// ```
     pub fn push(&self, item: T) {
         self.0.sending([&item]).run(&TopicCommand::Push(&item));
     }

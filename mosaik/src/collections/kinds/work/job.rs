@@ -135,6 +135,18 @@ impl<T: Value> Job<T> {
     /// Gives the job back, to be handed out again after `delay`. Returns false if this worker no
     /// longer held it.
     ///
+    /// ```no_run
+    /// # async fn example(jobs: mosaik::collections::WorkQueue<String>) -> anyhow::Result<()> {
+    /// # async fn send_mail(_: &str) -> anyhow::Result<()> { Ok(()) }
+    /// let job = jobs.take().await?;
+    /// let pause = std::time::Duration::from_secs(10) * job.attempt();
+    /// match send_mail(&job).await {
+    ///     Ok(()) => job.done().await?,
+    ///     Err(_) => job.retry_in(pause).await?,
+    /// };
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// See [`Error`]. The error contains the job, so the caller can try again.
     pub async fn retry_in(self, delay: Duration) -> Result<bool, Error<Self>> {
@@ -143,6 +155,15 @@ impl<T: Value> Job<T> {
 
     /// Gives the job back as if it had not been taken: it does not count as an attempt. Returns false
     /// if this worker no longer held it.
+    ///
+    /// ```no_run
+    /// # async fn example(jobs: mosaik::collections::WorkQueue<String>, is_overloaded: bool) -> anyhow::Result<()> {
+    /// let job = jobs.take().await?;
+    /// if is_overloaded {
+    ///     job.put_back().await?;
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// See [`Error`]. The error contains the job, so the caller can try again.

@@ -93,6 +93,15 @@ impl<T: Value, const IS_WRITER: bool> WorkQueue<T, IS_WRITER> {
     }
 
     /// The jobs that were given up, with their ids, the oldest first.
+    ///
+    /// ```no_run
+    /// # async fn example(jobs: mosaik::collections::WorkQueue<String>) -> anyhow::Result<()> {
+    /// for (id, job) in jobs.dead_letters() {
+    ///     println!("trying {job} again");
+    ///     jobs.push_again(id).await?;
+    /// }
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn dead_letters(&self) -> std::vec::Vec<(u64, T)> {
         self.port

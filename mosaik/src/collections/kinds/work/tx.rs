@@ -27,6 +27,29 @@ impl<T: Value> WorkTx<'_, T> {
 
     /// Completes the job atomically with the transaction's other writes. Returns false if this
     /// worker no longer holds it; abort the transaction with `require` in that case.
+    ///
+    /// ```no_run
+    /// # mod example {
+    /// use mosaik::collections::{Map, WorkQueue};
+    ///
+    /// #[mosaik::replicated("squares")]
+    /// struct Squares {
+    ///     jobs: WorkQueue<u64>,
+    ///     results: Map<u64, u64>,
+    /// }
+    ///
+    /// async fn work(squares: &SquaresWriter) -> anyhow::Result<()> {
+    ///     let job = squares.jobs().take().await?;
+    ///     let finished = squares.transaction(|tx| {
+    ///         tx.require(tx.jobs().done(&job), "another worker has the job")?;
+    ///         tx.results().insert(*job, job.pow(2));
+    ///         Ok(())
+    ///     });
+    ///     finished.await?;
+    ///     Ok(())
+    /// }
+    /// # }
+    /// ```
     pub fn done(&self, job: &Job<T>) -> bool {
         let (id, assignment) = job.assignment();
         let response: u8 = self.0.query(op::DONE, |out| {

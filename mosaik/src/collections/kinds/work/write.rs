@@ -50,6 +50,16 @@ impl<T: Value> WorkQueue<T, true> {
 
     /// Adds a job with the given priority, delay and attempt limit, and returns its id.
     ///
+    /// ```no_run
+    /// use std::time::Duration;
+    /// use mosaik::collections::JobOptions;
+    ///
+    /// # async fn example(jobs: mosaik::collections::WorkQueue<String>) -> anyhow::Result<()> {
+    /// let options = JobOptions::default().with_delay(Duration::from_secs(60)).with_max_attempts(3);
+    /// let id = jobs.push_with("cat.jpg".into(), options).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// See [`Error`].
     pub fn push_with(&self, job: T, options: JobOptions) -> Writing<u64, T> {
@@ -91,6 +101,17 @@ impl<T: Value> WorkQueue<T, true> {
 
     /// Like [`WorkQueue::take`], with a lease, for work that may get stuck. When the lease expires
     /// the job is handed out again, unless its worker [prolongs](Job::prolong) it first.
+    ///
+    /// ```no_run
+    /// # async fn example(jobs: mosaik::collections::WorkQueue<String>) -> anyhow::Result<()> {
+    /// # async fn make_thumbnail(_: &str) {}
+    /// let job = jobs.take_for(std::time::Duration::from_secs(60)).await?;
+    /// make_thumbnail(&job).await;
+    /// if !job.done().await? {
+    ///     println!("the lease has expired, so the job may run twice");
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// As [`WorkQueue::take`].

@@ -39,6 +39,14 @@ impl<M: StateMachine> Group<M> {
     /// once. It does not time out while earlier commands of its node keep completing, so that a burst
     /// is not cut off midway. Add your own timeout where a command must not wait behind one.
     ///
+    /// ```no_run
+    /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>, command: M::Command) -> anyhow::Result<()> {
+    /// let committed = group.execute(command).await?;
+    /// println!("applied at {}", committed.index());
+    /// let response = committed.response;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// See [`CommandError`], which says for each case whether the command was applied.
     pub fn execute(
@@ -54,6 +62,14 @@ impl<M: StateMachine> Group<M> {
 
     /// Like [`Group::execute`], but the group applies the command once for this [key](OnceKey), and
     /// returns its first response to every repetition.
+    ///
+    /// ```no_run
+    /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>, command: M::Command) -> anyhow::Result<()> {
+    /// let first = group.execute_once("request 17", command.clone()).await?;
+    /// // This gets the same response, and changes nothing.
+    /// let repeated = group.execute_once("request 17", command).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`CommandError::Once`] if the key is refused; for the rest see [`CommandError`].
@@ -71,6 +87,13 @@ impl<M: StateMachine> Group<M> {
 
     /// Executes a batch of commands atomically: all in order with nothing in between, or none. A
     /// batch holds at most 65,536 commands and 8 MiB encoded. Otherwise like [`Group::execute`].
+    ///
+    /// ```no_run
+    /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>, withdrawal: M::Command, deposit: M::Command) -> anyhow::Result<()> {
+    /// let committed = group.execute_many([withdrawal, deposit]).await?;
+    /// assert_eq!(committed.responses.len(), 2);
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`CommandError::NoCommands`] if the batch is empty, [`CommandError::TooMany`] or

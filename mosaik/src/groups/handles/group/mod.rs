@@ -135,6 +135,13 @@ impl<M: StateMachine> Group<M> {
     }
 
     /// Returns the members by the last membership in this node's log; none before it has joined.
+    ///
+    /// ```no_run
+    /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>) -> anyhow::Result<()> {
+    /// let members = group.members();
+    /// println!("{} voters and {} others", members.voters.len(), members.learners.len());
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn members(&self) -> GroupMembers {
         GroupMembers::of(self.core())
@@ -169,6 +176,14 @@ impl<M: StateMachine> Group<M> {
     /// lags or is cut off.
     ///
     /// Members, readers and collections publish it as `mosaik.groups.staleness_seconds`.
+    ///
+    /// ```no_run
+    /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>) -> anyhow::Result<()> {
+    /// if group.staleness() > std::time::Duration::from_secs(5) {
+    ///     println!("local reads may be outdated");
+    /// }
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn staleness(&self) -> Duration {
         staleness(self.core())
@@ -182,6 +197,15 @@ impl<M: StateMachine> Group<M> {
 
     /// Returns the error with which the group has ended on this node, if it has. [`Group::read`] then
     /// shows the initial or an outdated state.
+    ///
+    /// ```no_run
+    /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>) -> anyhow::Result<()> {
+    /// group.when().offline().await;
+    /// if let Some(failure) = group.failure() {
+    ///     anyhow::bail!("the group has ended: {failure}");
+    /// }
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn failure(&self) -> Option<crate::groups::GroupFailure> {
         self.core().failure()
@@ -189,6 +213,14 @@ impl<M: StateMachine> Group<M> {
 
     /// Returns the reason why this member cannot use its disk, if there is one: it is then offline,
     /// or the group has ended on this node.
+    ///
+    /// ```no_run
+    /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>) -> anyhow::Result<()> {
+    /// if let Some(error) = group.storage_error() {
+    ///     eprintln!("this member cannot use its disk: {error}");
+    /// }
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn storage_error(&self) -> Option<crate::groups::StorageError> {
         self.core().storage_error()
@@ -198,6 +230,15 @@ impl<M: StateMachine> Group<M> {
     ///
     /// A receiver that falls more than 64 events behind loses the oldest and gets a `Lagged` error
     /// with their number.
+    ///
+    /// ```no_run
+    /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>) -> anyhow::Result<()> {
+    /// let mut events = group.events();
+    /// while let Ok(event) = events.recv().await {
+    ///     println!("{event:?}");
+    /// }
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn events(&self) -> broadcast::Receiver<GroupEvent> {
         self.core().events()

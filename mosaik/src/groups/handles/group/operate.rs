@@ -41,6 +41,14 @@ impl<M: StateMachine> Group<M> {
     ///
     /// Dropping the future does not cancel the request.
     ///
+    /// ```no_run
+    /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>) -> anyhow::Result<()> {
+    /// if group.is_leader() {
+    ///     group.step_down().await?;
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`OperateError::NotLeader`] if this node does not lead, [`OperateError::Unsuitable`] if no
     /// other voter has responded recently, [`OperateError::Timeout`] if no voter took over or a
@@ -54,6 +62,14 @@ impl<M: StateMachine> Group<M> {
     /// waits for a response from the voter, at most for the leader timeout.
     ///
     /// Dropping the future does not cancel the request.
+    ///
+    /// ```no_run
+    /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>, successor: mosaik::PeerId) -> anyhow::Result<()> {
+    /// if group.is_leader() && group.members().voters.contains(&successor) {
+    ///     group.transfer_to(successor).await?;
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`OperateError::NotLeader`] if this node does not lead, [`OperateError::Unsuitable`] if the
@@ -92,6 +108,13 @@ impl<M: StateMachine> Group<M> {
     /// Lets a group that [upgrades by hand](crate::groups::Upgrade::ByHand) switch to this program's
     /// types, and returns when it has; at once if it has already. Call it on any member.
     ///
+    /// ```no_run
+    /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>) -> anyhow::Result<()> {
+    /// // Once every member runs the new program:
+    /// group.upgrade().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`OperateError::Unsuitable`] names a member that has other types or is not connected.
     /// [`OperateError::Timeout`] if the group has not switched within `forward_timeout`; the request
@@ -120,6 +143,13 @@ impl<M: StateMachine> Group<M> {
     /// [`reform_after`](crate::groups::ConsensusConfig::reform_after). Dropping the future does not cancel
     /// the request.
     ///
+    /// ```no_run
+    /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>) -> anyhow::Result<()> {
+    /// // On one survivor, once the other members are gone for good:
+    /// group.recover().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`OperateError::Unsuitable`] if the group has a quorum, or this node has no log.
     /// [`OperateError::Timeout`] if it is not online within 30 s, after which the request lapses. A late
@@ -145,6 +175,13 @@ impl<M: StateMachine> Group<M> {
     /// Sets [the group's time](crate::guide::groups#the-groups-time) back to its members' clocks, after those
     /// were ahead. Returns the difference, or zero if that is at most a minute: the group makes that up by
     /// itself. Leases and keys keep their remaining time. Call it on any member, once the clocks are right.
+    ///
+    /// ```no_run
+    /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>) -> anyhow::Result<()> {
+    /// let difference = group.reset_time().await?;
+    /// println!("the group's time has gone back by {difference:?}");
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`OperateError::Timeout`] if no leader has confirmed it within `forward_timeout`; repeating it is safe.
@@ -177,6 +214,17 @@ impl<M: StateMachine> Group<M> {
     /// [Erases the past](crate::guide::operating#erasing-personal-data) from the members' files: older log
     /// entries, snapshots and the replay journal. Returns when each member that can be reached has done
     /// so. Call it on any member that is no observer. Dropping the future may not cancel it.
+    ///
+    /// ```no_run
+    /// use mosaik::groups::KeptResponses;
+    ///
+    /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>) -> anyhow::Result<()> {
+    /// let report = group.scrub(KeptResponses::Forget).await?;
+    /// for (peer, reason) in &report.pending {
+    ///     println!("{peer} still has old files: {reason}");
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`OperateError::Split`] names a lost member. [`OperateError::Timeout`] if the
@@ -214,6 +262,13 @@ impl<M: StateMachine> Group<M> {
     /// Dropping the future cancels the request only if it is not queued yet: before the first poll,
     /// or while 16 other operations are waiting.
     ///
+    /// ```no_run
+    /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>) -> anyhow::Result<()> {
+    /// // Before this machine is retired:
+    /// group.leave().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`OperateError::Timeout`] if there are other members and none acknowledged in time. The node
     /// has still left, and they detect that by timeout; a member on disk has only stopped, and must
@@ -240,6 +295,14 @@ impl<M: StateMachine> Group<M> {
     /// [`reform_after`](crate::groups::ConsensusConfig::reform_after).
     ///
     /// Dropping the future drops that of `work`.
+    ///
+    /// ```no_run
+    /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>) -> anyhow::Result<()> {
+    /// # async fn charge(_token: u64) {}
+    /// // The outside system refuses a token that is smaller than one that it has seen.
+    /// let charged = group.while_leader(|token| charge(token.get())).await;
+    /// # Ok(()) }
+    /// ```
     pub async fn while_leader<F, Fut>(&self, mut work: F) -> Option<Fut::Output>
     where
         F: FnMut(FencingToken) -> Fut,
@@ -316,6 +379,14 @@ impl<M: StateMachine> Group<M> {
     /// command that was acknowledged before this call. The writer is flushed, but a file is not
     /// synced. Dropping the future leaves a partial backup, which [`restore`](Self::restore) refuses.
     ///
+    /// ```no_run
+    /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>) -> anyhow::Result<()> {
+    /// let mut backup = Vec::new();
+    /// let index = group.backup(&mut backup).await?;
+    /// std::fs::write(format!("ledger-{index}.backup"), backup)?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// See [`BackupError`].
     pub async fn backup(&self, writer: impl AsyncWrite + Unpin) -> Result<Index, BackupError> {
@@ -341,6 +412,14 @@ impl<M: StateMachine> Group<M> {
     /// Call it on any member, once the group is online and before its first command. A backup with
     /// earlier types is converted or migrated first. Indices continue above that of the backup. If the future
     /// is dropped, the backup takes effect as a whole or not at all.
+    ///
+    /// ```no_run
+    /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>) -> anyhow::Result<()> {
+    /// let backup = std::fs::read("ledger.backup")?;
+    /// group.when().online().or_ended().await?;
+    /// group.restore(backup.as_slice()).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`BackupError::NotNew`] if the group has a state already; for the rest see [`BackupError`].

@@ -37,6 +37,14 @@ impl<M: StateMachine> Group<M> {
     ///
     /// Cancel safe: a query changes nothing.
     ///
+    /// ```no_run
+    /// use mosaik::groups::Consistency;
+    ///
+    /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>, query: M::Query) -> anyhow::Result<()> {
+    /// let result = group.query(query, Consistency::Strong).await?.result;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// - [`QueryError::Offline`] if the query is strong and, within `query_timeout`, no leader
     ///   confirmed it or this member did not catch up. Also for any query before an

@@ -20,6 +20,27 @@ const KEPT: Duration = Duration::from_secs(3600);
 ///
 /// The key of a command that has panicked can be used again. A repeated write of a collection returns
 /// the collection's current `Version`, not that of the first write.
+///
+/// ```no_run
+/// use std::time::Duration;
+///
+/// use mosaik::groups::OnceKey;
+///
+/// # #[mosaik::group_state("docs.counter", quorum = 3)]
+/// # #[derive(Clone, Default)]
+/// # struct Counter(u64);
+/// # #[mosaik::group_state]
+/// # impl Counter {
+/// #     pub fn add(&mut self, by: u64) -> u64 { self.0 += by; self.0 }
+/// #     pub fn total(&self) -> u64 { self.0 }
+/// # }
+/// # async fn example(counter: mosaik::groups::ClientOf<Counter>) -> anyhow::Result<()> {
+/// counter.once(("alice", 17)).add(5).await?;
+///
+/// let key = OnceKey::from("invoice 2026-05").keep_for(Duration::from_secs(86_400));
+/// counter.once(key).add(5).await?;
+/// # Ok(()) }
+/// ```
 #[derive(Clone, Debug)]
 pub struct OnceKey {
     digest: Result<[u8; 16], EncodeError>,

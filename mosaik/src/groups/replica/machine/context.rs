@@ -214,6 +214,20 @@ impl ApplyContext {
     ///   that begins to lead within a minute extends the leases of locks and jobs by the jump, up to a
     ///   minute. Meanwhile no other entry of that collection or struct expires, because they expire in
     ///   the order of their deadlines.
+    ///
+    /// ```no_run
+    /// use mosaik::groups::ApplyContext;
+    ///
+    /// # #[mosaik::group_state("docs.monitor", quorum = 3)]
+    /// # #[derive(Clone, Default)]
+    /// # struct Monitor { last_seen_ms: i64 }
+    /// #[mosaik::group_state]
+    /// impl Monitor {
+    ///     pub fn ping(&mut self, ctx: &ApplyContext) {
+    ///         self.last_seen_ms = ctx.timestamp().timestamp_millis();
+    ///     }
+    /// }
+    /// ```
     pub const fn timestamp(&self) -> DateTime<Utc> {
         self.time
     }
@@ -229,6 +243,20 @@ impl ApplyContext {
     /// The values are not secret, and a caller can influence them: they follow from the group, and the
     /// command's index, timestamp and caller. A [replayed](crate::guide::quorums#replay) command gets
     /// those of its first execution.
+    ///
+    /// ```no_run
+    /// use mosaik::groups::ApplyContext;
+    ///
+    /// # #[mosaik::group_state("docs.game", quorum = 3)]
+    /// # #[derive(Clone, Default)]
+    /// # struct Game { score: u64 }
+    /// #[mosaik::group_state]
+    /// impl Game {
+    ///     pub fn roll(&mut self, ctx: &ApplyContext) {
+    ///         self.score += ctx.rng().range(1..=6);
+    ///     }
+    /// }
+    /// ```
     #[must_use]
     pub fn rng(&self) -> CommandRng {
         let (index, time_us) = match self.first_execution() {
@@ -245,6 +273,22 @@ impl ApplyContext {
     ///
     /// Ids differ between commands and groups. Another incarnation repeats one only for the same caller,
     /// at the same index, in the same microsecond.
+    ///
+    /// ```no_run
+    /// use mosaik::{UniqueId, groups::ApplyContext};
+    ///
+    /// # #[mosaik::group_state("docs.shop", quorum = 3)]
+    /// # #[derive(Clone, Default)]
+    /// # struct Shop { orders: Vec<(UniqueId, String)> }
+    /// #[mosaik::group_state]
+    /// impl Shop {
+    ///     pub fn order(&mut self, article: String, ctx: &ApplyContext) -> UniqueId {
+    ///         let id = ctx.unique_id();
+    ///         self.orders.push((id, article));
+    ///         id
+    ///     }
+    /// }
+    /// ```
     #[must_use]
     pub fn unique_id(&self) -> UniqueId {
         UniqueId::from_bytes(self.rng().bytes())
@@ -264,6 +308,22 @@ impl ApplyContext {
 
     /// The version in which the group works. Until the group [switches](crate::guide::upgrading), it is
     /// an earlier one that the machine is `compatible_with`, and commands must have that version's effects.
+    ///
+    /// ```no_run
+    /// use mosaik::groups::ApplyContext;
+    ///
+    /// # #[mosaik::group_state("docs.account", quorum = 3)]
+    /// # #[derive(Clone, Default)]
+    /// # struct Account { balance: u64 }
+    /// #[mosaik::group_state]
+    /// impl Account {
+    ///     pub fn deposit(&mut self, amount: u64, ctx: &ApplyContext) {
+    ///         // Version 2 has introduced the fee.
+    ///         let fee = if ctx.version() >= 2 { amount / 100 } else { 0 };
+    ///         self.balance += amount - fee;
+    ///     }
+    /// }
+    /// ```
     pub const fn version(&self) -> u32 {
         self.version
     }
@@ -272,6 +332,24 @@ impl ApplyContext {
     /// then, new fields of the state must keep their defaults.
     ///
     /// It is false again during the next change of types. So remove the condition in that release.
+    ///
+    /// ```no_run
+    /// use mosaik::groups::ApplyContext;
+    ///
+    /// # #[mosaik::group_state("docs.account", quorum = 3)]
+    /// # #[derive(Clone, Default)]
+    /// # struct Account { balance: u64, deposits: u64 }
+    /// #[mosaik::group_state]
+    /// impl Account {
+    ///     pub fn deposit(&mut self, amount: u64, ctx: &ApplyContext) {
+    ///         self.balance += amount;
+    ///         // The field `deposits` is new in this release.
+    ///         if ctx.upgraded() {
+    ///             self.deposits += 1;
+    ///         }
+    ///     }
+    /// }
+    /// ```
     pub const fn upgraded(&self) -> bool {
         self.is_upgraded
     }

@@ -191,11 +191,34 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
     /// holds the name. It takes over within a second after that has ended, or 10 s after its node has crashed.
     ///
     /// An item that is dropped without `done` comes again, after a second at the earliest.
+    ///
+    /// ```no_run
+    /// use mosaik::futures::TryStreamExt;
+    ///
+    /// # async fn example(sales: mosaik::groups::OutboxHandle<String>) -> anyhow::Result<()> {
+    /// let mut mailer = sales.subscribe_or_wait("mailer");
+    /// while let Some(sale) = mailer.try_next().await? {
+    ///     println!("mail {}: {}", sale.offset(), *sale);
+    ///     sale.done().await?;
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn subscribe_or_wait(&self, name: impl Into<String>) -> Subscription<T> {
         self.subscription(Offset::START, Some(NamedSubscriber::new(self, name.into(), true)))
     }
 
     /// Subscribes to the items after an offset, without a name.
+    ///
+    /// ```no_run
+    /// use mosaik::futures::TryStreamExt;
+    ///
+    /// # async fn example(sales: mosaik::groups::OutboxHandle<String>) -> anyhow::Result<()> {
+    /// let mut new_sales = sales.after(sales.end().await?);
+    /// while let Some(sale) = new_sales.try_next().await? {
+    ///     println!("{}", *sale);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn after(&self, offset: Offset) -> Subscription<T> {
         self.subscription(offset, None)
     }
