@@ -74,7 +74,9 @@ impl Drop for RequestReservation<'_> {
 }
 
 /// The unread responses of one peer, and of all, from which the calls of a peer that has some are refused
-/// with `HandlerBusy`. At twice as much, the responses of calls that have begun are dropped.
+/// with `HandlerBusy`. At twice as much, the responses of calls that have begun are dropped, and their
+/// callers get `HandlerFailed`. The items of response streams are counted apart, and fail their stream at
+/// twice these limits.
 const PEER_RESPONSE_BYTES: usize = 128 << 20;
 const NODE_RESPONSE_BYTES: usize = 512 << 20;
 /// A peer may always have this much, so that those which do not read cannot stop the others.

@@ -14,6 +14,8 @@ use crate::{
     transport::{Capability, Exchange, MessageSender, RequestError, decode_message},
 };
 
+/// The response streams of a calling node that get a full-size buffer. Each further one gets a smaller
+/// buffer, and still delivers items of every size. So 10,000 unread streams take under 300 MB.
 const UNLIMITED_STREAMS: usize = 128;
 /// Divided by a node's open streams, it gives the credit of each further one.
 const SHARED_BYTES: u64 = 32 << 20;

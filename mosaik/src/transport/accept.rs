@@ -212,6 +212,8 @@ fn open_tcp_lane(
 }
 
 /// Accepts side lanes over TCP. Their handshakes have their own permits, so they never keep out a peer.
+/// There are `max_handshakes` of them. A connection without a token gets `hello_timeout` and one TLS
+/// handshake.
 pub(super) async fn accept_tcp_lanes(transport: Transport, endpoint: Arc<TcpEndpoint>) {
     let handshakes = HandshakeLimiter::new(transport.0.config.max_handshakes);
     loop {

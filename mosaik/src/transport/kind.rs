@@ -56,9 +56,11 @@ impl StreamKind {
             Self::Gossip | Self::Sync => 8,
             Self::Discovery => 16,
             Self::Inspect | Self::KeptCalls => 32,
+            // Further consumers get `TooManySubscriptions`, and retry.
             Self::Subscribe => 4096,
             Self::Call | Self::Group => 1024,
-            // One per group, and a second during a simultaneous open or a reopen.
+            // One per group, and a second during a simultaneous open or a reopen. Further groups
+            // fail to connect, with a warning.
             Self::Bond => 4096,
             // They overlap where the round trip is longer than their interval.
             Self::Heartbeat => 64,

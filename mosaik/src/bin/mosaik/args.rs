@@ -592,6 +592,8 @@ pub enum PolicyCommand {
         key: TicketKeyArgs,
     },
     /// Give a document to all nodes, and fail unless all that follow its policy adopt it
+    ///
+    /// It asks before it skips an epoch, or shuts out the image of a running node.
     Publish {
         /// File with the signed document; - for standard input
         file: PathBuf,

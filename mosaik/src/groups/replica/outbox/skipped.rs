@@ -8,6 +8,7 @@ use super::{MAX_SUBSCRIBERS, Offset};
 use crate::id::Digest;
 
 /// Items are marked only while an outbox has fewer names than this, so that subscribers keep the rest.
+/// Beyond it the subscriber logs an error, and goes on.
 pub(crate) const MAX_NAMES_WITH_MARKS: usize = MAX_SUBSCRIBERS / 2;
 
 pub(super) const PREFIX: &str = "~undecodable ";

@@ -13,13 +13,15 @@ use crate::{
     id::PeerId,
 };
 
-/// The most responses kept for one session. Beyond it, the oldest are dropped.
+/// The most responses kept for one session. Beyond it, the oldest are dropped. So a client or an
+/// unconfirmed member has at most this many calls under way, and further ones wait.
 pub(crate) const MAX_RESPONSES: usize = 4096;
 /// The most bytes of responses kept for one session. Beyond it, the oldest are dropped.
 pub(super) const MAX_RESPONSE_BYTES: usize = 16 * 1024 * 1024;
 /// The most sessions of members. Beyond it, the least recently used one ends.
 pub(super) const MAX_SESSIONS: usize = 256;
-/// The same for clients, which open theirs again.
+/// The same for clients, which open theirs again. An unanswered call of an ended session fails with
+/// `Lost`.
 pub(super) const MAX_CLIENT_SESSIONS: usize = 4096;
 /// The same for the clients of one node.
 const MAX_SESSIONS_OF_CLIENT: usize = 16;

@@ -59,6 +59,8 @@ const MAX_GREETED: usize = 65_536;
 /// The largest greeting, in bytes.
 const GREETING_BYTES: usize = 1024;
 /// The largest other request, in bytes: the largest call, and as much again as a log entry holds.
+/// A larger query fails with `QueryError::Unanswerable`, or with `Offline` if the attempts outlast
+/// `query_timeout`. Its result has the limit of a function's response.
 const REQUEST_BYTES: usize = MAX_COMMAND_BYTES + MAX_ENTRY_BYTES;
 /// The size of the replies from which a response is cut short. The client sends the other calls again.
 const REPLY_BYTES: usize = 32 * 1024 * 1024;
