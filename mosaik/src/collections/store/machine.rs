@@ -194,7 +194,8 @@ impl StoreMachine {
             let group = ctx.group_id();
             let index = ctx.index();
             let caller = ctx.caller();
-            tracing::warn!(group = %group.fmt_short(), %index, caller = %caller.fmt_short(), %refusal, "this member cannot apply a write to a collection");
+            tracing::warn!(group = %group.fmt_short(), %index, caller = %caller.fmt_short(), %refusal, "this member cannot apply a write to a collection; \
+                fix the element type, or the program that wrote the value");
         }
     }
 

@@ -105,7 +105,8 @@ impl StoreSpec<'_> {
         let mut schemas = self.fields.iter().flat_map(|field| (field.kind.schemas)());
         match schemas.find_map(|schema| schema.fault().map(ToOwned::to_owned)) {
             Some(fault) if observer => {
-                tracing::warn!(id = %self.id.masked(), %fault, "this node must not write the collection: an element type does not decode as it is encoded");
+                tracing::warn!(id = %self.id.masked(), %fault, "this node must not write the collection: an element type does not decode as it is encoded; \
+                    fix its serde attributes before you open the collection as a writer");
                 Ok(())
             }
             Some(fault) => Err(fault),
@@ -246,7 +247,8 @@ impl Store {
 
         let group = config.group_id();
         let name = &config.title.name;
-        tracing::error!(group = %group.fmt_short(), error = %refused, "{name} is not opened");
+        tracing::error!(group = %group.fmt_short(), error = %refused, "{name} is not opened; \
+            every write to it fails, so fix the cause and open it again");
         network.groups().ended_with(config, refused, |parts| create(parts).0)
     }
 

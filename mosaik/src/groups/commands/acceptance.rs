@@ -96,7 +96,8 @@ fn check_run(
     let growth = growth_check(core, time_us, run);
     let panicking = panicking_methods(core, run);
     if !panicking.is_empty() && core.health().should_log_rejection("panics") {
-        tracing::warn!(group = %config.id.fmt_short(), "{} refuses a node's calls of a method that keeps panicking", config.title.name);
+        tracing::warn!(group = %config.id.fmt_short(), "{} refuses a node's calls of a method that keeps panicking; \
+            fix the panic, or stop those calls", config.title.name);
     }
 
     let mut checker = CommandChecker {
@@ -120,7 +121,8 @@ fn check_run(
     {
         let group = config.id.fmt_short();
         let name = &config.title.name;
-        tracing::warn!(%group, error = %shown(error), "{name} rejects a write that its leader's types cannot read");
+        tracing::warn!(%group, error = %shown(error), "{name} rejects a write that its leader's types cannot read; \
+            make the caller write values that they can decode");
     }
     Ok((payload, has_refusal))
 }

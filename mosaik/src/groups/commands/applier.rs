@@ -221,7 +221,8 @@ impl ReplicaApplier {
 
         let group = self.core.config().group_id().fmt_short();
         for MachinePanic { index, message } in skipped {
-            tracing::error!(%group, %index, panic = %message, "the state machine panicked; the command is skipped");
+            tracing::error!(%group, %index, panic = %message, "the state machine panicked; the command is skipped; \
+                fix the panic");
             self.core.emit(GroupEvent::Skipped { index });
         }
     }
@@ -428,7 +429,8 @@ impl ReplicaApplier {
     fn begin_session(&mut self, fed: usize) {
         let group = self.core.config().group_id();
         if fed > 0 {
-            tracing::error!(group = %group.fmt_short(), fed, "the group has ended this node's client session; fed commands are lost");
+            tracing::error!(group = %group.fmt_short(), fed, "the group has ended this node's client session; fed commands are lost; \
+                some may have been applied, so check the state before you submit them again");
         } else {
             tracing::debug!(group = %group.fmt_short(), "the group has ended this node's client session");
         }

@@ -31,11 +31,13 @@ pub(super) fn emit_new(core: &MemberState, replica: &mut Replica) {
     for ChangedCommand { caller, index, method, zone, .. } in &mut changed {
         *zone = core.config().zone;
         let caller = caller.fmt_short();
-        tracing::warn!(%group, %caller, %index, %method, "{name}: a replayed command has another response now");
+        tracing::warn!(%group, %caller, %index, %method, "{name}: a replayed command has another response now; \
+            correct what relied on its first one");
     }
     for DroppedCalls { caller, calls, reason } in &dropped {
         let caller = caller.fmt_short();
-        tracing::warn!(%group, %caller, calls, %reason, "{name}: calls could not be replayed");
+        tracing::warn!(%group, %caller, calls, %reason, "{name}: calls could not be replayed; \
+            submit them again, unless `rebuild` has restored their effects");
     }
 
     core.emit(GroupEvent::Replayed { same, changed, dropped });
@@ -64,7 +66,7 @@ pub(crate) fn report_excess(core: &MemberState, index: Index, excess: &str) {
         "has used {excess} before the switch, and differs from members \
          without it; change that only where `ctx.upgraded()` is true"
     );
-    tracing::error!(%group, %index, "{name} {text}");
+    tracing::error!(%group, %index, "{name} {text}; restart this member with the previous program");
 
     core.results().update(|state| {
         state.findings.first.get_or_insert_with(|| format!("{name} {text}"));

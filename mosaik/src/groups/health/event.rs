@@ -67,6 +67,8 @@ pub enum LeaveReason {
 /// Only the leader emits the membership events `LearnerAdded`, `VoterAdded`, `VoterRemoved` and
 /// `MemberRemoved`. If a leader is lost during a change, the next one reports it with
 /// [`MembershipReason::Unfinished`]. Both leaders may report the same change.
+///
+/// Most events that call for action are also logged, with their remedy.
 #[derive(Clone, derive_more::Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum GroupEvent {
@@ -102,9 +104,14 @@ pub enum GroupEvent {
     },
     /// The group accepts commands.
     Online,
-    /// The group accepts no commands from this member, which knows no leader.
+    /// The group accepts no commands from this member, which knows no leader, or whose state machine or
+    /// disk hangs.
     Offline,
     /// The group has a new leader, or has lost its leader.
+    ///
+    /// If leaders change often, raise [`election_timeout`](crate::groups::ConsensusConfig::election_timeout)
+    /// above the longest time for which a busy member stalls. Together with `election_timeout_jitter` it
+    /// must also exceed three round trips.
     LeaderChanged {
         /// The current leader, if any.
         #[debug("{:?}", leader.as_ref().map(Short))]
@@ -124,6 +131,8 @@ pub enum GroupEvent {
     /// than `n` voters. The others do not rely on it, and the next member that catches up replaces
     /// it. If it was evicted or its ticket is no longer valid, the bonds with it are closed until
     /// then. Emitted on the leader.
+    ///
+    /// Start a replacement. Until then the group tolerates one failure fewer.
     VoterBarred(#[debug("{}", _0.fmt_short())] PeerId, MembershipReason),
     /// The voters with valid tickets no longer form a quorum. The group accepts no commands
     /// ([`GroupEvent::Offline`] follows) but keeps its bonds. It resumes once enough tickets are
@@ -174,12 +183,13 @@ pub enum GroupEvent {
         /// The number of voters in a quorum.
         needed: usize,
     },
-    /// This member has found no voter for 10 s, and cannot found the group: it is an observer, or was
-    /// removed from a group with expected founders. Emitted once and logged, like
-    /// [`GroupEvent::QuorumLost`].
+    /// This member has found no voter for 10 s, and cannot found the group: it is an observer, only
+    /// joins (`--join-only`), or was removed from a group with expected founders. Emitted once and logged,
+    /// like [`GroupEvent::QuorumLost`].
     NoVoters,
     /// A `Strict(n)` group has not opened, because fewer than `n` founders, or than a majority of the
-    /// expected ones, were reachable for 10 s. Emitted once and logged, like [`GroupEvent::QuorumLost`].
+    /// expected ones, were reachable for 10 s. A node with another `expected_founders` does not count.
+    /// Emitted once and logged, like [`GroupEvent::QuorumLost`].
     #[non_exhaustive]
     TooFewFounders {
         /// The number of reachable founders, including this member.
@@ -188,11 +198,11 @@ pub enum GroupEvent {
         needed: usize,
     },
     /// This node has waited 10 s to join, because the group has as many members or observers as the
-    /// [limits](crate::guide::limits) allow. It keeps asking. Emitted once and logged, like
-    /// [`GroupEvent::QuorumLost`].
+    /// [limits](crate::guide::limits) allow, or because the leader has not added it yet. It keeps asking.
+    /// Emitted once and logged, like [`GroupEvent::QuorumLost`].
     #[non_exhaustive]
     NotAdmitted {
-        /// A member that has no capacity for this node.
+        /// A member that has no capacity for this node, or the leader that has not added it.
         #[debug("{}", by.fmt_short())]
         by: PeerId,
     },
@@ -217,7 +227,8 @@ pub enum GroupEvent {
     },
     /// This member has given up its state for that of another incarnation, without a replay: under
     /// [`OnRivals::KeepWinner`](crate::groups::OnRivals::KeepWinner), after
-    /// [`Group::recover`](crate::groups::Group::recover), or as an observer whose voters are gone.
+    /// [`Group::recover`](crate::groups::Group::recover), as an observer whose voters are gone, or
+    /// because a member in memory cannot read its own log.
     #[non_exhaustive]
     Merged {
         /// The number of commands in the winning incarnation, as far as this member knows.
@@ -230,7 +241,8 @@ pub enum GroupEvent {
         repeated: u64,
     },
     /// This member cannot use its disk. After a failed write it is offline, and resumes by itself. If
-    /// its stored state cannot be read, the group has ended on this node.
+    /// its files were damaged and are set aside, it rejoins once the other voters have a leader. If its
+    /// stored state cannot be resumed, the group has ended on this node.
     StorageFailed(crate::groups::StorageError),
     /// Never emitted.
     #[deprecated(note = "a command that panics is skipped at once: see `GroupEvent::Skipped`")]

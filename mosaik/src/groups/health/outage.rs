@@ -70,7 +70,8 @@ impl Outage {
             ),
             Self::QuorumLost { left: 0, voters, .. } if !strict => format!(
                 "{name}: none of its {voters} {noun} can be reached; it restarts without its data \
-                 when a node opens it as one of its {noun}"
+                 when a node opens it as one of its {noun}; \
+                 to keep the data, reconnect them instead"
             ),
             Self::QuorumLost { left, voters, needed } => format!(
                 "{name}: {left} of its {voters} {noun} can be reached, {needed} are needed; nothing \
@@ -79,11 +80,11 @@ impl Outage {
             ),
             Self::NoVoters => format!(
                 "{name}: none of its {noun} can be reached; this node only reads, and waits for one. \
-                 If one runs, check the tickets and keys of both"
+                 If one runs, check the tickets and keys of both; otherwise start one"
             ),
             Self::TooFewFounders { founders, needed } => format!(
                 "{name}: needs {needed} {noun} to start, but only {founders} can be reached; \
-                 waiting for more"
+                 waiting for more; start or reconnect the others"
             ),
             Self::FoundersDisagree { founders, needed, others } => format!(
                 "{name}: needs {needed} {noun} to start, but only {founders} have this node's \
@@ -104,7 +105,8 @@ impl Outage {
             ),
             Self::NotAdmitted { by } => format!(
                 "{name} is full: {} has not admitted this node, which waits until another leaves. \
-                 The limit is {MAX_MEMBERS} {noun} and {MAX_OBSERVERS} nodes that only read",
+                 The limit is {MAX_MEMBERS} {noun} and {MAX_OBSERVERS} nodes that only read; \
+                 remove one, or replace observers with clients",
                 by.fmt_short()
             ),
         }

@@ -107,7 +107,8 @@ impl KeyMonitor {
 
     pub(crate) fn set_usage(&self, config: &GroupConfig, usage: KeyUsage) {
         if should_log(&self.has_logged, usage.fill().0, WARNING_PERCENT) {
-            tracing::warn!(group = %config.id.fmt_short(), "{} will soon refuse new keys of `once`; `mosaik status` has the cause", config.title.name);
+            tracing::warn!(group = %config.id.fmt_short(), "{} will soon refuse new keys of `once`; `mosaik status` has the cause. \
+                Raise `once_limit`, or let keys expire sooner with `keep_for`", config.title.name);
         }
         *self.usage.lock() = usage;
     }

@@ -228,7 +228,8 @@ impl Worker {
                 return None;
             }
             Err(error) => {
-                tracing::error!(%error, "group cannot start: its Raft node failed");
+                tracing::error!(%error, "group cannot start: its Raft node failed; \
+                    join the group again, and report the error if it repeats");
                 return Some(self.discard(DiscardReason::NoLeader).await);
             }
         };
@@ -238,7 +239,8 @@ impl Worker {
             let _ = node.elect().await;
         }
         if is_founder && let Err(error) = node.initialize(BTreeSet::from([node.me()])).await {
-            tracing::warn!(%error, "cannot initialize the Raft log to found a group");
+            tracing::warn!(%error, "cannot initialize the Raft log to found a group; \
+                join the group again, and report the error if it repeats");
         }
         None
     }
@@ -444,7 +446,9 @@ impl Worker {
                 self.cx.core.emit(GroupEvent::TooManyFounders { founders: seen, limit });
             }
             FormationEvent::QuorumUnrecoverable { dead, voters, .. } => {
-                tracing::error!(group = %group.fmt_short(), dead, voters, "the group has lost its quorum for good");
+                tracing::error!(group = %group.fmt_short(), dead, voters, "the group has lost its quorum for good; \
+                    too many voters have restarted without their logs. Run `mosaik groups \
+                    recover`, or call `recover()` on a remaining member");
                 self.cx.core.emit(GroupEvent::QuorumUnrecoverable { dead, voters });
             }
             FormationEvent::Merged { kept, dropped, .. } => {
@@ -463,7 +467,7 @@ impl Worker {
             }
             FormationEvent::Left { reason: DiscardReason::Deserted, .. } => {
                 tracing::warn!(group = %group.fmt_short(), "all voters are gone, and the group restarts: the state \
-                    on this node is discarded");
+                    on this node is discarded; write the data again");
             }
             FormationEvent::Founding { voters, .. } => {
                 self.cx.core.emit(GroupEvent::Founding { voters });

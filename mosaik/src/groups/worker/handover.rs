@@ -273,11 +273,13 @@ pub(super) async fn initial_snapshot(
     match &encoded {
         Ok(_) => {
             tracing::warn!(%group, %index, "{name} has no quorum, and goes on from this node's log; \
-                commands that only the missing members hold are not part of it");
+                commands that only the missing members hold are not part of it; \
+                reconnect or replace those members");
             cx.core.emit(GroupEvent::Reformed { index });
         }
         Err(error) => {
-            tracing::error!(%group, %error, "{name} cannot be reformed: its state does not encode")
+            tracing::error!(%group, %error, "{name} cannot be reformed: its state does not encode; \
+                fix the state's `Serialize`, or the machine's `snapshot`")
         }
     }
 
@@ -301,7 +303,9 @@ impl RetainedState {
             Ok(state) => Some(Arc::new(state)),
             Err(error) => {
                 let group = core.config().group_id().fmt_short();
-                tracing::error!(%group, %error, "the member cannot read its own log");
+                tracing::error!(%group, %error, "the member cannot read its own log; \
+                    fix the state machine's `snapshot` and `restore`. A member on disk keeps its \
+                    files");
                 None
             }
         }
@@ -412,7 +416,8 @@ async fn stage_rebuild<R: Future<Output = Result<Bytes, WireError>>>(
 pub(super) fn report_merge(core: &MemberState, kept: u64, dropped: u64) {
     if dropped > 0 {
         let group = core.config().group_id().fmt_short();
-        tracing::error!(%group, dropped, "commands are lost: this incarnation has yielded to a rival");
+        tracing::error!(%group, dropped, "commands are lost: this incarnation has yielded to a rival; \
+            submit them again, and use a strict quorum if no loss is acceptable");
     }
     core.emit(GroupEvent::Merged { kept, merged: 0, dropped, repeated: 0 });
 }

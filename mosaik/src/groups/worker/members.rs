@@ -391,7 +391,8 @@ impl Worker {
 
         match self.tickets.check_quorum(is_lost, Instant::now()) {
             Some(TicketQuorumChange::Lost) => {
-                tracing::error!(group = %self.cx.group(), "no quorum of a group's voters has valid tickets");
+                tracing::error!(group = %self.cx.group(), "no quorum of a group's voters has valid tickets; \
+                    renew them");
                 self.cx.core.emit(GroupEvent::TicketsExpired);
             }
             Some(TicketQuorumChange::Restored) => {

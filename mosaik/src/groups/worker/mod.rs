@@ -477,7 +477,8 @@ impl Worker {
             return;
         }
 
-        tracing::error!(%failure, "a group's Raft node has failed; rejoining as a new member");
+        tracing::error!(%failure, "a group's Raft node has failed; rejoining as a new member; \
+            fix the failure if it repeats");
         let renewed = self.discard(DiscardReason::Failed).await;
         self.drive(renewed).await;
     }

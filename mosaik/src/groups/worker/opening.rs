@@ -68,7 +68,8 @@ async fn log_initial_state(
         Ok(start) => start,
         Err(error) => {
             tracing::warn!(%group, %error, "the initial state cannot be \
-                encoded: a member with a different initial state keeps it");
+                encoded: a member with a different initial state keeps it; start all members with \
+                the same one");
             return Some(());
         }
     };
@@ -83,7 +84,7 @@ async fn log_initial_state(
 
     let Some(last) = last else {
         tracing::warn!(%group, "the initial state is larger than 2 TiB: a \
-            member with a different initial state keeps it");
+            member with a different initial state keeps it; start all members with the same one");
         return Some(());
     };
     last.committed().await.ok().map(drop)

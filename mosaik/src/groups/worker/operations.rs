@@ -113,7 +113,8 @@ impl Worker {
 
         let name = self.cx.name();
         tracing::warn!(group = %self.cx.group(), "{name} is recovered by hand: acknowledged commands that only the missing \
-            members hold can be lost, and so can new ones if those members still run");
+            members hold can be lost, and so can new ones if those members still run; \
+            keep them stopped");
         let before = self.raft.active().map(|active| active.id());
         self.drive(Input::Recover).await;
 

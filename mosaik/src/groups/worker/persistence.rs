@@ -307,7 +307,8 @@ impl Persistence {
         let Some(store) = &self.store else { return };
         rollback::log_refusal(cx.config());
         if let Err(error) = store.refuse(member).await {
-            tracing::error!(%error, "cannot store that the member was rolled back");
+            tracing::error!(%error, "cannot store that the member was rolled back; \
+                repair the disk, and do not restart the node until the member has rejoined");
         }
     }
 

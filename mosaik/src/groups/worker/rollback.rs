@@ -59,7 +59,7 @@ pub(super) fn log_refusal(config: &GroupConfig) {
     let group = config.group_id().fmt_short();
     tracing::error!(%group, "the data directory was rolled back or copied: another member has seen a \
         later state of it; this node does not vote, and rejoins as a new member once the others \
-        have a leader");
+        have a leader. Give each node its own directory, and never restore one from a copy");
 }
 
 #[cfg(test)]

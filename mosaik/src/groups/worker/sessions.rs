@@ -70,7 +70,8 @@ impl ClientSessions {
             SessionRenewal::Renew => {}
             SessionRenewal::RenewAndLoseCalls => {
                 let fed = queue.update(|calls, notifications| calls.lose_all_sent(notifications));
-                tracing::warn!(group = %cx.group(), fed, "rejoined an incarnation that was left with unanswered calls; their outcome is unknown");
+                tracing::warn!(group = %cx.group(), fed, "rejoined an incarnation that was left with unanswered calls; their outcome is unknown, \
+                    so check the state before you submit them again");
             }
         }
 

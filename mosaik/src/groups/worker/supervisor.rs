@@ -102,7 +102,8 @@ pub(crate) async fn run<F: Future<Output = Result<(), FailureCause>>>(
     let cause = match ended.run_until_cancelled(served).await {
         None | Some(Ok(Ok(()))) => FailureCause::Stopped,
         Some(Ok(Err(error @ FailureCause::Storage(_)))) => {
-            tracing::error!(%group, %error, "the stored member cannot be resumed, and {name} ends on this node");
+            tracing::error!(%group, %error, "the stored member cannot be resumed, and {name} ends on this node; \
+                fix the file or the migration that the error names, and restart the node");
             error
         }
         Some(Ok(Err(error))) => {
@@ -110,7 +111,8 @@ pub(crate) async fn run<F: Future<Output = Result<(), FailureCause>>>(
             error
         }
         Some(Err(panic)) => {
-            tracing::error!(%group, panic = panic_text(&*panic), "the worker has panicked, and {name} ends on this node");
+            tracing::error!(%group, panic = panic_text(&*panic), "the worker has panicked, and {name} ends on this node; \
+                report the bug with this line, and restart the node");
             FailureCause::Panicked
         }
     };
@@ -146,7 +148,8 @@ pub(crate) async fn serve(parts: &mut WorkerParts) -> Result<(), FailureCause> {
             if parts.writer.set_storage_error(damage.clone())
                 && let Some(error) = damage
             {
-                tracing::warn!(%group, %error, "the member has lost its state, and is offline until the other voters have a leader");
+                tracing::warn!(%group, %error, "the member has lost its state, and is offline until the other voters have a leader; \
+                    check or replace the disk");
             }
 
             Box::pin(worker.drive(Input::Tick)).await;
@@ -175,7 +178,8 @@ pub(crate) async fn serve(parts: &mut WorkerParts) -> Result<(), FailureCause> {
             _ if core.tasks().token().is_cancelled() => return Ok(()),
             Ok(WorkerExit::Failed(error)) => {
                 if parts.writer.set_storage_error(Some(error.clone())) {
-                    tracing::error!(%group, %error, "the member is offline until it can store its log again");
+                    tracing::error!(%group, %error, "the member is offline until it can store its log again; \
+                        free space, or repair the disk");
                 }
                 let reason = format!("{} cannot store its log: {error}", core.config().title.name);
                 core.set_unready(Some(Unready::Waiting(reason)));
@@ -307,7 +311,9 @@ async fn new_worker(parts: &WorkerParts, sessions: ClientSessions) -> (Worker, G
 pub(crate) fn announce(core: &GroupCaller) {
     let group = *core.config().group_id();
     if let Err(error) = add_to_record(core.discovery(), core.config(), core.reader.is_observer()) {
-        tracing::error!(group = %group.fmt_short(), %error, "a group cannot be announced: peers will not find this node");
+        tracing::error!(group = %group.fmt_short(), %error, "a group cannot be announced: peers will not find this node; \
+            if the node's record is too large, remove tags, streams, functions or groups, and join \
+            again");
     }
 }
 

@@ -74,7 +74,10 @@ impl SendTimeCheck {
         let round_trip = AssertUnwindSafe(|| round_trips(self.code, value));
         let is_harmless = catch_unwind(round_trip).unwrap_or(true);
         if !is_harmless {
-            tracing::error!("refusing to send values that would decode wrongly: {difference}");
+            tracing::error!(
+                "refusing to send values that would decode wrongly: {difference}; \
+                make the type read what it writes"
+            );
         }
 
         let mut known = self.differences.lock();

@@ -109,7 +109,8 @@ impl ClientHealth {
             if misfit != state.misfit
                 && let Some(misfit) = &misfit
             {
-                tracing::warn!(group = %config.id.fmt_short(), "this client cannot call its group: {misfit}");
+                tracing::warn!(group = %config.id.fmt_short(), "this client cannot call its group: {misfit}; \
+                    finish the group's migration, or change this client's types");
             }
             state.misfit = misfit;
             state.waiting = None;

@@ -63,7 +63,8 @@ pub(crate) async fn flush(core: Arc<GroupCaller>) {
         let deadline = core.queue().extend_deadline(deadline, core.limit());
         if Instant::now() >= deadline.min(core.shutdown().leave_by()) {
             let config = core.config();
-            tracing::warn!(group = %config.id.fmt_short(), calls, "{} has not responded to this node's last commands, which may be lost", config.title.name);
+            tracing::warn!(group = %config.id.fmt_short(), calls, "{} has not responded to this node's last commands, which may be lost; \
+                await writes before you drop their handle, and stop clients before members", config.title.name);
             return;
         }
         sleep(RETRY_PAUSE).await;
@@ -358,7 +359,9 @@ impl ClientSender {
             {
                 let config = self.connection.core.config();
                 let group = config.id.fmt_short();
-                tracing::warn!(%group, "{} has lost commands that it acknowledged to this client", config.title.name);
+                tracing::warn!(%group, "{} has lost commands that it acknowledged to this client; \
+                    check whether the members' data directories were rolled back, and submit the \
+                    commands again", config.title.name);
                 self.session.set_in_doubt_below(earlier_doubt);
                 self.end_session();
             }

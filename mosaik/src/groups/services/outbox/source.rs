@@ -226,8 +226,11 @@ impl<T> OutboxBatch<T> {
         let warning = Once::new();
         self.map(|item| {
             schema::json::as_state(|| schema::encode(&item)).unwrap_or_else(|error| {
-                warning
-                    .call_once(|| tracing::warn!(%error, "an item of an outbox cannot be encoded"));
+                warning.call_once(|| {
+                    tracing::warn!(%error, "an item of an outbox cannot be encoded; \
+                        correct its `Serialize`. While the outbox holds it, snapshots fail and \
+                        clients cannot decode it")
+                });
                 Bytes::new()
             })
         })

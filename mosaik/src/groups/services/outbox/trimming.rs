@@ -185,7 +185,8 @@ impl<T: Clone> Trimmer<T> {
 
         if self.core.health().should_log_rejection("skipped") {
             let config = self.core.config();
-            tracing::warn!(group = %config.id.fmt_short(), offset = %mark.offset, "{} has trimmed items that a subscriber could not decode", config.title.name);
+            tracing::warn!(group = %config.id.fmt_short(), offset = %mark.offset, "{} has trimmed items that a subscriber could not decode; \
+                deploy it with types that can read such items", config.title.name);
         }
         Duration::ZERO
     }

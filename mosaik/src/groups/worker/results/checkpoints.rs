@@ -248,7 +248,8 @@ impl Checkpoints {
     fn on_difference(&mut self, cx: &WorkerContext, peer: PeerId, id: CheckpointId) {
         let index = id.index;
         let results = cx.core.results();
-        tracing::error!(group = %cx.group(), peer = %peer.fmt_short(), %index, "a member's state differs from that of this one");
+        tracing::error!(group = %cx.group(), peer = %peer.fmt_short(), %index, "a member's state differs from that of this one; \
+            make the commands deterministic");
 
         let text = format!(
             "{} differs between the members {} and {} after command {index}; `apply` \

@@ -150,7 +150,8 @@ impl StateLoader {
         node.tasks().spawn("groups.load", async move {
             if let Err(error) = load.run(limit).await {
                 let config = load.core.config();
-                tracing::warn!(group = %config.id.fmt_short(), %error, "{} cannot load the leader's state, and tries again", config.title.name);
+                tracing::warn!(group = %config.id.fmt_short(), %error, "{} cannot load the leader's state, and tries again; \
+                    fix the cause, such as a full disk or a failing `snapshot`", config.title.name);
                 sleep(limit / 30).await;
             }
             drop(running);

@@ -234,7 +234,8 @@ impl ResultsKeeper {
         let name = cx.name();
         if range.is_of_other_build && cx.core.is_observer() {
             return tracing::warn!(%group, %index, "{name} differs on this reader, whose build is not the members'; \
-                its own state is of no use until they run the same build");
+                its own state is of no use until they run the same build. \
+                Finish the rollout, or run the members' program here");
         }
         if range.is_of_other_build {
             return tracing::info!(%group, %index, "{name} has other results with this build than were acknowledged, \
@@ -320,7 +321,8 @@ pub(super) fn report_recomputed(core: &MemberState, after: Index, last: Index, c
 
     let first = after.next();
     tracing::error!(group = %core.config().id.fmt_short(), "{} has computed commands {first} to {last} anew, because {cause}; \
-        their results may differ from the acknowledged ones", core.config().title.name);
+        their results may differ from the acknowledged ones. \
+        Check whether callers have acted on those", core.config().title.name);
     core.results().update(|state| state.findings.recomputed = Some((first.0, last.0)));
     core.emit(GroupEvent::Recomputed { first, last });
 }

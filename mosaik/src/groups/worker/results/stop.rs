@@ -33,7 +33,8 @@ pub(in crate::groups::worker) async fn snapshot_at_stop(
     };
 
     tracing::warn!(group = %cx.group(), "{} stops without a snapshot, so the next build applies its \
-        last commands again: {cause}", cx.name());
+        last commands again: {cause}. \
+        Unless other confirmed members run, restart it with the same build", cx.name());
 }
 
 async fn store_state(cx: &WorkerContext, node: &RaftNode, store: &DiskStore) -> Result<(), String> {

@@ -147,7 +147,8 @@ impl Replica {
             // The types of the member that restores it have accepted it.
             Err(error) if error.is_of_types() => return Err(error),
             Err(error) => {
-                tracing::warn!(%error, "the state machine refused a backup");
+                tracing::warn!(%error, "the state machine refused a backup; \
+                    the group is unchanged. Restore the backup with the program that made it");
                 return Ok(());
             }
         };

@@ -135,7 +135,8 @@ impl SharingDetector {
         // Even this probe misses what only the panicking command has changed.
         if !std::mem::replace(&mut self.has_logged_unprobed, true) {
             tracing::warn!(
-                "a panic is undone from a clone that is too large to check in full; the state may be wrong if commands change anything behind an `Arc`"
+                "a panic is undone from a clone that is too large to check in full; the state may be wrong if commands change anything behind an `Arc`. \
+                If they do, take it out, and restore a backup from before the panic"
             );
         }
         let debt_us = self.paid_until_us.saturating_sub(now_us);
