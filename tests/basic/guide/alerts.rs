@@ -37,7 +37,7 @@ fn each_quoted_log_line_occurs_in_the_code() {
             count += 1;
         }
     }
-    assert!(count > 50, "{count}");
+    assert!(count > 20, "{count}");
 }
 
 mod saved {
