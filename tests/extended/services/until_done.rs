@@ -3,8 +3,9 @@
 use futures::{StreamExt, future::join_all};
 use mosaik::{
     Network,
-    collections::Topic,
-    groups::{Outbox, WithTimeout},
+    collections::{CollectionConfig, Topic},
+    groups::{GroupKey, Keep, Outbox, OutboxError, Quorum, WithTimeout},
+    inspect::CursorChange,
 };
 use mosaik_tests::{node_log::NodeLog, secs};
 use tokio::time::sleep;
@@ -73,4 +74,45 @@ async fn topic_exceeds_its_limit_for_a_subscriber_and_warns(nodes: [Network; 1])
     }
     sleep(secs(5)).await;
     assert_eq!(feed.items().len(), 2);
+}
+
+/// Returns a topic with these items, which are kept for the subscriber `archive`.
+async fn awaited_topic(node: &Network, items: std::ops::Range<u64>) -> Topic<u64> {
+    let config =
+        CollectionConfig::default().with_quorum(Quorum::Strict(1)).keep(Keep::UntilDone("archive"));
+    let topic = Topic::new_with_config(node, "sales", config).with_timeout(secs(30));
+    topic.extend(items).await.unwrap();
+    topic
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn operator_sees_and_moves_a_subscriber_that_never_came(nodes: [Network; 1]) {
+    let topic = awaited_topic(&nodes[0], 0..5).await;
+    let (inspector, member) = (nodes[0].inspector(), nodes[0].local().id());
+    let key = GroupKey::from_secret("sales");
+    let lags = async |change| {
+        let cursors = inspector.cursors(member, *topic.group_id(), &key, "", change).await.unwrap();
+        Vec::from_iter(cursors.into_iter().map(|cursor| (cursor.name, cursor.lag)))
+    };
+
+    assert_eq!(lags(None).await, [("archive".to_owned(), 5)]);
+    assert_eq!(lags(Some(("archive", CursorChange::MoveToEnd))).await, [("archive".to_owned(), 0)]);
+    sleep(secs(1)).await;
+    assert!(topic.is_empty());
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn no_item_is_lost_to_a_subscriber_that_cannot_decode_hundreds(nodes: [Network; 2]) {
+    let topic = awaited_topic(&nodes[0], 1000..1600).await;
+    let config = CollectionConfig::default().with_quorum(Quorum::Strict(1));
+    let narrow = Topic::<u8>::client_with_config(&nodes[1], "sales", config).subscribe("archive");
+    let errors = narrow.map(|item| item.unwrap_err()).take(601).collect::<Vec<_>>();
+    let errors = tokio::time::timeout(secs(600), errors).await.unwrap();
+    assert!(matches!(errors.last(), Some(OutboxError::Unreadable(_))), "{:?}", errors.last());
+
+    let mut archive = topic.subscribe("archive");
+    for item in 1000..1600 {
+        sleep(secs(1) / 100).await;
+        assert_eq!(archive.next().await.unwrap().unwrap().done().await.unwrap(), item);
+    }
 }

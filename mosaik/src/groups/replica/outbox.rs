@@ -367,8 +367,18 @@ pub enum Keep {
     /// `until_done = "name"`.
     ///
     /// The name counts before its first subscription, and after its cursor was removed. To give items up, move
-    /// the cursor. An item that the subscriber could not decode holds back all later ones too.
+    /// the cursor. An item that the subscriber could not decode holds back all later ones too, and after
+    /// about 500 such items its subscription ends with [`Unreadable`](crate::groups::OutboxError::Unreadable).
     UntilDone(&'static str),
+}
+
+impl Keep {
+    pub(crate) const fn subscriber(&self) -> Option<&'static str> {
+        match *self {
+            Self::UntilDone(subscriber) => Some(subscriber),
+            Self::Bytes(_) | Self::Items(_) | Self::Age(_) => None,
+        }
+    }
 }
 
 #[cfg(test)]

@@ -65,7 +65,7 @@ pub(super) async fn cursors<S: OutboxItem>(
     if let Some((name, change)) = change {
         wait_until_current(&core).await.ok_or(CursorError::Offline)?;
         let outbox = (source.current)();
-        let done = outbox.cursor(&name).ok_or(CursorError::UnknownName)?;
+        let done = source.cursor(&outbox, &name).ok_or(CursorError::UnknownName)?;
 
         let address = &source.address;
         match change {
@@ -89,8 +89,8 @@ pub(super) async fn cursors<S: OutboxItem>(
     }
 
     let outbox = (source.current)();
-    let reports = outbox.lags().filter_map(|(name, lag)| {
-        let done = outbox.cursor(name)?;
+    let reports = source.lags(&outbox).filter_map(|(name, lag)| {
+        let done = source.cursor(&outbox, name)?;
         Some(CursorReport { name: name.into(), done, lag, skipped: outbox.skipped_by(name) })
     });
     Ok(reports.collect())

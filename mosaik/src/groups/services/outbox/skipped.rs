@@ -35,6 +35,9 @@ pub(super) fn function_name(outbox: &str) -> String {
 pub(super) struct SkippedList {
     pub(super) offsets: Vec<Offset>,
     pub(super) takes_more: bool,
+    /// True if the outbox keeps its items for this subscriber.
+    #[serde(default)]
+    pub(super) is_awaited: bool,
 }
 
 /// The skipped items of one subscription's name.
@@ -81,8 +84,18 @@ impl<T: StateMachineMessage> SkippedItems<T> {
 
         let mark =
             OutboxOperation::Claim { name: SkipMark::new(&self.subscriber, offset).to_string() };
-        let is_marked = self.outbox.skipped_by(&self.subscriber).await?.takes_more
-            && self.outbox.execute_until_applied(mark).await? != OutboxResponse::Refused;
+        let SkippedList { takes_more, is_awaited, .. } =
+            self.outbox.skipped_by(&self.subscriber).await?;
+        let is_marked =
+            takes_more && self.outbox.execute_until_applied(mark).await? != OutboxResponse::Refused;
+
+        // Behind the cursor and without a mark, the item would count as done, and be trimmed.
+        if !is_marked && is_awaited {
+            let reason = format!(
+                "too many items up to {offset} cannot be decoded; run types that hold them"
+            );
+            return Err(OutboxError::Unreadable(reason));
+        }
         if !is_marked {
             self.refused_at = Some(Instant::now());
             let config = self.outbox.core().config();

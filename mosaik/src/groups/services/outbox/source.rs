@@ -106,6 +106,9 @@ pub(crate) trait OutboxContent: Send + Sync {
 
     fn report(&self) -> OutboxReport;
 
+    /// Returns true if items are kept until this subscriber is done with them.
+    fn awaits(&self, subscriber: &str) -> bool;
+
     /// Returns the subscriber that is furthest behind, and the time of its next item.
     fn last_subscriber(&self) -> Option<(String, u64)>;
 
@@ -160,6 +163,8 @@ pub(crate) struct OutboxSource<S: Clone> {
     pub(super) current: Arc<dyn Fn() -> Outbox<S> + Send + Sync>,
     /// Used only in the copy that the member has started.
     leases: Arc<Mutex<LeaseTable>>,
+    /// The subscribers for which items are kept. Set only in that copy too.
+    awaited: Arc<[&'static str]>,
 }
 
 pub(super) fn function_name(outbox: &str) -> String {
@@ -250,12 +255,14 @@ impl<S: OutboxItem> OutboxSource<S> {
             address,
             current: Arc::new(current),
             leases: Arc::new(Mutex::new(LeaseTable::new(Term::default(), Instant::now()))),
+            awaited: Arc::default(),
         }
     }
 
     /// Serves the outbox to clients and operators, and trims it.
-    pub(crate) fn start(self, access: &Arc<ClientAccess>, keep: &[Keep]) {
+    pub(crate) fn start(mut self, access: &Arc<ClientAccess>, keep: &[Keep]) {
         let Some(core) = self.core.upgrade() else { return };
+        self.awaited = keep.iter().filter_map(Keep::subscriber).collect();
         for name in &*self.names {
             self.serve_functions(name, access, core.config());
         }
@@ -267,6 +274,26 @@ impl<S: OutboxItem> OutboxSource<S> {
             self.leases.lock().begin_term(term, Instant::now());
             Trimmer::new(core.clone(), self.clone(), OutboxRetention::new(&keep))
         });
+    }
+
+    /// Returns the member's own copy of this source, which has the leases and the awaited subscribers.
+    fn started(&self, core: &MemberState) -> Option<Arc<dyn OutboxContent>> {
+        core.service::<Outboxes>().all().into_iter().find(|outbox| outbox.name() == self.name())
+    }
+
+    /// Returns a subscriber's cursor. An awaited one is at the oldest item until it subscribes, so that
+    /// operators see it, and can move it.
+    pub(super) fn cursor(&self, outbox: &Outbox<S>, name: &str) -> Option<Offset> {
+        outbox.cursor(name).or(self.awaits(name).then(|| outbox.trimmed()))
+    }
+
+    /// Like [`Outbox::lags`], with the awaited subscribers that have no cursor.
+    pub(super) fn lags<'a>(
+        &'a self,
+        outbox: &'a Outbox<S>,
+    ) -> impl Iterator<Item = (&'a str, u64)> {
+        let absent = self.awaited.iter().filter(|name| outbox.cursor(name).is_none());
+        outbox.lags().chain(absent.map(|name| (*name, outbox.len() as u64)))
     }
 
     /// Serves the functions of the outbox under one of its names.
@@ -318,11 +345,7 @@ impl<S: OutboxItem> OutboxSource<S> {
         let core = self.core.upgrade()?;
         let status = core.condition();
         if status.leads(core.local()) {
-            let started = core
-                .service::<Outboxes>()
-                .all()
-                .into_iter()
-                .find(|outbox| outbox.name() == self.name())?;
+            let started = self.started(&core)?;
             let ended = EndedClaim::of(&request, &(self.current)());
             let is_granted = started.apply_lease(request, status.term);
             if is_granted && let Some(claim) = ended {
@@ -351,6 +374,7 @@ impl<S: OutboxItem> OutboxSource<S> {
         Some(SkippedList {
             offsets: outbox.skipped_by(&subscriber),
             takes_more: outbox.takes_skip_marks(),
+            is_awaited: self.started(&core).is_some_and(|started| started.awaits(&subscriber)),
         })
     }
 
@@ -448,9 +472,13 @@ impl<S: OutboxItem> OutboxContent for OutboxSource<S> {
         self.names[0]
     }
 
+    fn awaits(&self, subscriber: &str) -> bool {
+        self.awaited.contains(&subscriber)
+    }
+
     fn report(&self) -> OutboxReport {
         let outbox = (self.current)();
-        let mut lags = Vec::from_iter(outbox.lags());
+        let mut lags = Vec::from_iter(self.lags(&outbox));
         lags.sort_by_key(|(_, lag)| Reverse(*lag));
         OutboxReport {
             name: self.name().into(),
@@ -474,9 +502,10 @@ impl<S: OutboxItem> OutboxContent for OutboxSource<S> {
 
     fn last_subscriber(&self) -> Option<(String, u64)> {
         let outbox = (self.current)();
-        let (name, _) = outbox.lags().max_by_key(|(_, lag)| *lag)?;
+        let (name, _) = self.lags(&outbox).max_by_key(|(_, lag)| *lag)?;
         // Items that no command has pushed have no time.
-        let (next, _) = outbox.after(outbox.cursor(name)?.max(outbox.last_before(1))).next()?;
+        let (next, _) =
+            outbox.after(self.cursor(&outbox, name)?.max(outbox.last_before(1))).next()?;
         Some((name.into(), next.time_us))
     }
 

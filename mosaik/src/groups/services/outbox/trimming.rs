@@ -51,14 +51,9 @@ struct DueTrim {
 
 impl OutboxRetention {
     pub(super) fn new(declared: &[Keep]) -> Self {
-        let mut limits = Vec::new();
-        let mut awaited = Vec::new();
-        for limit in declared {
-            match *limit {
-                Keep::UntilDone(subscriber) => awaited.push(subscriber),
-                limit => limits.push(limit),
-            }
-        }
+        let awaited = Vec::from_iter(declared.iter().filter_map(Keep::subscriber));
+        let mut limits = declared.to_vec();
+        limits.retain(|limit| limit.subscriber().is_none());
 
         let keeps_done_items = awaited.is_empty() || !limits.is_empty();
         if limits.is_empty() {
