@@ -4,7 +4,7 @@
 //! therefore read once for each role that runs: with that role's flags as they are declared, and with copies of
 //! the others that demand nothing.
 
-use clap::{Arg, Command, builder::Resettable::Reset};
+use clap::{Arg, Command};
 
 use crate::runtime::{flags, settings::SettingsError};
 
@@ -52,7 +52,9 @@ impl RoleArguments {
         for (role, command) in &self.0 {
             for arg in command.get_arguments() {
                 let is_taken = |known: &&Arg| {
-                    known.get_id() == arg.get_id() || known.get_long() == arg.get_long()
+                    known.get_id() == arg.get_id()
+                        || known.get_long() == arg.get_long()
+                        || known.get_short().is_some_and(|short| arg.get_short() == Some(short))
                 };
                 if arg.get_long().is_none() || of_main.iter().any(is_taken) {
                     return Err(SettingsError::RoleArgument {
@@ -65,6 +67,7 @@ impl RoleArguments {
         Ok(())
     }
 
+    /// Returns a flag that is written and described like this one, without its requirements and its parser.
     fn optional_copy(&self, role: &str, arg: &Arg, program: &Command) -> Arg {
         let has_flag =
             |command: &Command| command.get_arguments().any(|own| own.get_long() == arg.get_long());
@@ -74,16 +77,28 @@ impl RoleArguments {
         let is_free =
             |short: &char| program.get_arguments().all(|known| known.get_short() != Some(*short));
 
-        arg.clone()
-            .id(format!("{role}.{}", arg.get_id()))
+        let mut copy = Arg::new(format!("{role}.{}", arg.get_id()))
+            .long(arg.get_long().unwrap_or_default().to_owned())
+            .aliases(arg.get_all_aliases().into_iter().flatten().map(str::to_owned))
             .short(arg.get_short().filter(is_free))
+            .action(arg.get_action().clone())
+            .require_equals(arg.is_require_equals_set())
+            .allow_hyphen_values(arg.is_allow_hyphen_values_set())
+            .allow_negative_numbers(arg.is_allow_negative_numbers_set())
+            .hide(arg.is_hide_set())
+            .help(arg.get_help().cloned().unwrap_or_default())
             .help_heading(format!("Role {}", roles.join(", ")))
-            .required(false)
-            .required_unless_present(Reset)
-            .requires(Reset)
-            .conflicts_with(Reset)
-            .overrides_with(Reset)
-            .group(Reset)
+            .default_values(arg.get_default_values());
+        if let Some(range) = arg.get_num_args() {
+            copy = copy.num_args(range);
+        }
+        if let Some(names) = arg.get_value_names() {
+            copy = copy.value_names(names);
+        }
+        if let Some(variable) = arg.get_env().filter(|_| arg.get_action().takes_values()) {
+            copy = copy.env(variable.to_owned()).hide_env_values(true);
+        }
+        copy
     }
 }
 
@@ -95,7 +110,7 @@ mod tests {
 
     #[derive(clap::Parser)]
     struct Args {
-        #[arg(long)]
+        #[arg(long, short)]
         shared: bool,
     }
 
@@ -103,7 +118,7 @@ mod tests {
         #[derive(clap::Args, Debug, PartialEq)]
         pub struct Args {
             #[arg(long, default_value_t = 80)]
-            pub port: u16,
+            pub port: u8,
             #[arg(long, conflicts_with = "port")]
             pub socket: Option<String>,
         }
@@ -115,6 +130,10 @@ mod tests {
         port: u16,
         #[arg(long)]
         relay: String,
+        #[arg(long, required_if_eq("relay", "private"))]
+        password: Option<String>,
+        #[arg(long, short)]
+        quiet: bool,
     }
 
     fn parse<T: FromArgMatches>(role: &str, line: &str) -> Result<T, clap::Error> {
@@ -128,10 +147,14 @@ mod tests {
 
     #[test]
     fn role_reads_its_own_flags_and_accepts_those_of_others() {
-        assert_eq!(parse("api", "app --relay a").ok(), Some(api::Args { port: 80, socket: None }));
-        let mailer = |port| Some(Mailer { port, relay: "a".into() });
+        assert_eq!(
+            parse("api", "app --relay private -q").ok(),
+            Some(api::Args { port: 80, socket: None })
+        );
+        let mailer = |port| Some(Mailer { port, relay: "a".into(), password: None, quiet: false });
         assert_eq!(parse("mailer", "app --relay a --shared").ok(), mailer(25));
         assert_eq!(parse("mailer", "app --relay a --port 1 --socket s").ok(), mailer(1));
+        assert_eq!(parse("mailer", "app --relay a --port 2525").ok(), mailer(2525));
     }
 
     #[test]
@@ -143,8 +166,11 @@ mod tests {
 
     #[test]
     fn positional_argument_and_flag_of_main_are_refused() {
-        let declarations: [fn(Command) -> Command; 2] =
-            [|role| role.arg(Arg::new("file")), |role| role.arg(Arg::new("own").long("shared"))];
+        let declarations: [fn(Command) -> Command; 3] = [
+            |role| role.arg(Arg::new("file")),
+            |role| role.arg(Arg::new("own").long("shared")),
+            |role| role.arg(Arg::new("own").long("own").short('s')),
+        ];
         for declare in declarations {
             let mut arguments = RoleArguments::default();
             arguments.add("api", declare);

@@ -75,7 +75,7 @@ pub(crate) enum SettingsError {
     Owner { path: PathBuf, source: io::Error },
 
     #[error(
-        "the argument `{argument}` of the role {role} must be a flag, with a long name that `main` does not have"
+        "the argument `{argument}` of the role {role} must be a flag, with a long name, and with no name that `main` has"
     )]
     RoleArgument { role: &'static str, argument: String },
 }
