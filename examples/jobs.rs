@@ -36,7 +36,7 @@ struct Args {
     hang: bool,
 }
 
-#[mosaik::main("jobs", offline = true, log = "warn,openraft=error")]
+#[mosaik::main("jobs", offline = true, log = "warn")]
 async fn main(network: Network, args: Args) -> anyhow::Result<()> {
     let office = Office::writer(&network);
     office.when().online().await;

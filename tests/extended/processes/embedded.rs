@@ -6,6 +6,8 @@ use mosaik::{Network, collections::Map};
 use mosaik_tests::{Process, secs, unique_name, within};
 
 const CRASH_WARNING: &str = "call `network.shutdown().await` before `main` returns";
+/// The line of each command, with its span.
+const COMMAND_LINE: &str = "command: embedded_node: applied";
 
 /// Runs the program beside a second writer of its map, until its `main` has returned. Returns that writer
 /// and the program's log.
@@ -36,13 +38,22 @@ async fn run(flavor: &str, filter: &str) -> (Network, Map<u8, u8>, String) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn return_from_main_leaves_the_groups_and_the_log_has_no_info_of_openraft() {
+async fn return_from_main_leaves_the_groups_and_the_log_has_only_errors_of_openraft() {
     let (_peer, map, log) = run("workers", "info").await;
     map.insert(2, 2).await.unwrap();
 
     assert!(!log.contains(CRASH_WARNING), "{log}");
-    assert!(log.contains("command: embedded_node: applied"), "a command has its spans: {log}");
-    assert!(!log.lines().any(|line| line.contains(" INFO ") && line.contains("openraft")), "{log}");
+    assert_eq!(log.matches(COMMAND_LINE).count(), 20, "{log}");
+    assert!(
+        log.lines().all(|line| line.contains(" ERROR ") || !line.contains("openraft")),
+        "{log}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn layers_with_their_own_filters_get_every_line_of_the_program() {
+    let (_peer, _map, log) = run("layers", "embedded_node=info").await;
+    assert_eq!(log.matches(COMMAND_LINE).count(), 20, "{log}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,11 +1,13 @@
 //! A program with its own runtime and log, which writes to a map and returns from `main` without a shutdown.
 //!
-//! Its arguments are the network, and `workers` or `single` for the runtime.
+//! Its arguments are the network, and `workers` or `single` for the runtime. With `layers`, it has two logs with a filter
+//! each, of which the second discards all.
 
 use std::{env, io};
 
 use mosaik::{Network, collections::Map};
 use tokio::{io::AsyncReadExt, runtime::Builder};
+use tracing_subscriber::{EnvFilter, filter::LevelFilter, fmt, prelude::*, registry};
 
 #[mosaik::group_state("embedded.noted", quorum = 1)]
 #[derive(Clone, Default)]
@@ -22,12 +24,14 @@ fn main() -> anyhow::Result<()> {
     let [_, name, flavor] = &Vec::from_iter(env::args())[..] else {
         anyhow::bail!("two arguments")
     };
-    let filter = env::var("RUST_LOG").unwrap_or("info".into());
-    tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_ansi(false)
-        .with_writer(io::stderr)
-        .init();
+    let log = fmt::layer().with_ansi(false).with_writer(io::stderr);
+    let filter = EnvFilter::from_default_env();
+    if flavor == "layers" {
+        let verbose = fmt::layer().with_writer(io::sink).with_filter(LevelFilter::DEBUG);
+        registry().with(log.with_filter(filter)).with(verbose).init();
+    } else {
+        registry().with(log).with(filter).init();
+    }
 
     let mut runtime = if flavor == "single" {
         Builder::new_current_thread()
@@ -39,7 +43,9 @@ fn main() -> anyhow::Result<()> {
         let noted = network.join::<Noted>();
         let map = Map::<u8, u8>::new(&network, "embedded");
         noted.when().online().await;
-        noted.note().await?;
+        for _ in 0..20 {
+            noted.note().await?;
+        }
         map.when().online().await;
         map.insert(1, 1).await?;
 

@@ -1,14 +1,19 @@
-//! Keeps openraft's lines of the level `info` out of a program's log, unless that has its `debug` lines too.
+//! Keeps openraft's `info` and `warn` lines out of a program's log, unless that has its `debug` lines too.
 //!
-//! They trace its algorithm, with dumps of its state, and would be most of a log at `info`. Openraft has no
+//! They trace its algorithm, with dumps of its state, and would be most of a log at `info`. Its warnings are
+//! of ordinary races, and mosaik has its own for all that needs an action. Openraft has no
 //! setting for them, and a program's subscriber is not ours to change. So openraft's futures are polled under
 //! a subscriber that passes all other events on to the program's.
 
 use std::{cell::RefCell, future::poll_fn, pin::pin, sync::LazyLock};
 
 use tracing::{
-    Dispatch, Event, Level, Metadata, Subscriber, dispatcher,
+    Dispatch, Event, Level, Metadata, Subscriber,
+    callsite::{DefaultCallsite, Identifier},
+    dispatcher,
+    field::FieldSet,
     level_filters::LevelFilter,
+    metadata::Kind,
     span::{Attributes, Id, Record},
     subscriber::Interest,
 };
@@ -16,7 +21,7 @@ use tracing::{
 const TARGET: &str = "openraft";
 
 /// One for the process, since each new subscriber makes `tracing` visit all call sites.
-static FILTER: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(InfoFilter));
+static FILTER: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(OpenraftFilter));
 
 thread_local! {
     /// The program's subscriber, while this thread polls under the filter.
@@ -27,8 +32,8 @@ thread_local! {
 pub(super) async fn filtered<F: Future>(future: F) -> F::Output {
     let mut future = pin!(future);
     poll_fn(|cx| {
-        let _filtered = is_needed().then(|| {
-            let program = dispatcher::get_default(Dispatch::clone);
+        let program = is_needed().then(|| dispatcher::get_default(Dispatch::clone));
+        let _filtered = program.filter(|program| !program.is::<OpenraftFilter>()).map(|program| {
             (ProgramGuard(PROGRAM.replace(Some(program))), dispatcher::set_default(&FILTER))
         });
         future.as_mut().poll(cx)
@@ -38,17 +43,30 @@ pub(super) async fn filtered<F: Future>(future: F) -> F::Output {
 
 /// Runs the user's code, within a [`filtered`] future, under the program's subscriber. It needs spans.
 pub(super) fn unfiltered<R>(run: impl FnOnce() -> R) -> R {
-    let is_filtered = dispatcher::get_default(Dispatch::is::<InfoFilter>);
+    let is_filtered = dispatcher::get_default(Dispatch::is::<OpenraftFilter>);
     match PROGRAM.with_borrow(|program| program.clone().filter(|_| is_filtered)) {
         Some(program) => dispatcher::with_default(&program, run),
         None => run(),
     }
 }
 
-/// It is false under the filter itself, which therefore never passes events to itself.
+/// Returns true if any subscriber may want openraft's events of this level.
+///
+/// It reads the interest that `tracing` keeps for a call site. `tracing::enabled!` would ask the subscriber, whose
+/// layers would keep their verdicts for the thread's next event, and could drop that.
+macro_rules! is_wanted {
+    ($level:expr) => {{
+        static CALLSITE: DefaultCallsite = DefaultCallsite::new(&METADATA);
+        static METADATA: Metadata<'static> = {
+            let fields = FieldSet::new(&[], Identifier(&CALLSITE));
+            Metadata::new(TARGET, TARGET, $level, None, None, None, fields, Kind::EVENT)
+        };
+        LevelFilter::current() >= $level && !CALLSITE.interest().is_never()
+    }};
+}
+
 fn is_needed() -> bool {
-    tracing::event_enabled!(target: TARGET, Level::INFO)
-        && !tracing::event_enabled!(target: TARGET, Level::DEBUG)
+    is_wanted!(Level::WARN) && !is_wanted!(Level::DEBUG)
 }
 
 /// Puts the previous value of [`PROGRAM`] back, also after a panic.
@@ -61,9 +79,9 @@ impl Drop for ProgramGuard {
 }
 
 /// It has no spans: they outlive a poll, and could then not find the program's subscriber.
-struct InfoFilter;
+struct OpenraftFilter;
 
-impl Subscriber for InfoFilter {
+impl Subscriber for OpenraftFilter {
     /// It adds no interest of its own. Where the program's subscriber has one, the two differ, and `tracing`
     /// calls `enabled` for each event.
     fn register_callsite(&self, _: &'static Metadata<'static>) -> Interest {
@@ -75,7 +93,7 @@ impl Subscriber for InfoFilter {
     }
 
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        let is_dropped = *metadata.level() == Level::INFO && metadata.target().starts_with(TARGET);
+        let is_dropped = *metadata.level() != Level::ERROR && metadata.target().starts_with(TARGET);
         !is_dropped
             && !metadata.is_span()
             && PROGRAM.with_borrow(|program| {
