@@ -58,7 +58,7 @@ pub(super) struct LeaveGuard {
     leaving: CancellationToken,
     limit: Duration,
     /// `None` if a drop must not wait.
-    ended: Option<Mutex<mpsc::Receiver<()>>>,
+    ended: Mutex<Option<mpsc::Receiver<()>>>,
 }
 
 impl LeaveGuard {
@@ -73,8 +73,13 @@ impl LeaveGuard {
         Self {
             leaving: goodbye.leaving.clone(),
             limit: goodbye.shutdown.limit(),
-            ended: (may_lose_runtime && has_workers).then(|| Mutex::new(ended)),
+            ended: Mutex::new((may_lose_runtime && has_workers).then_some(ended)),
         }
+    }
+
+    /// Leaves the wait to the program, which has begun the shutdown itself, and may give up on it.
+    pub(super) fn disarm(&self) {
+        *self.ended.lock() = None;
     }
 }
 
@@ -86,9 +91,9 @@ impl Drop for LeaveGuard {
 
         let is_in_main =
             thread::current().name() == Some("main") && tokio::task::try_id().is_none();
-        if is_in_main && let Some(ended) = &self.ended {
+        if is_in_main && let Some(ended) = self.ended.lock().take() {
             // Nothing is ever sent: it returns when the sender is dropped.
-            let _ = ended.lock().recv_timeout(self.limit);
+            let _ = ended.recv_timeout(self.limit);
         }
     }
 }

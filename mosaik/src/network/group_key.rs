@@ -2,7 +2,7 @@
 
 use std::sync::Once;
 
-use super::Network;
+use super::{Network, NetworkConfig};
 use crate::{
     groups::{ClientOf, Configure, Connect, GroupKey, GroupReaderOf, Observe},
     id::Digest,
@@ -13,20 +13,25 @@ use crate::{
 pub(crate) const PUBLIC_GROUP_KEY: &str = "public";
 
 pub(super) struct NodeGroupKey {
-    /// `None` for the public one.
+    /// `None` if the node is to warn of the public one.
     key: Option<GroupKey>,
     warned: Once,
 }
 
 impl NodeGroupKey {
     /// A secret gives the key that its text would as a group key, so an operator can keep the groups when the
-    /// secret changes.
-    pub(super) fn new(given: Option<GroupKey>, network_secret: Option<&[u8]>) -> Self {
+    /// secret changes. A rotated secret gives none, since the groups that it was added to have theirs.
+    pub(super) fn new(config: &NetworkConfig, network_secret: Option<&[u8]>) -> Self {
         let of_secret = network_secret.filter(|secret| !secret.is_empty()).map(|secret| {
             GroupKey::new(str::from_utf8(secret).map_or(Digest::hash(secret), Digest::from_secret))
         });
-        Self { key: given.or(of_secret), warned: Once::new() }
+        let guarded = config.rotated_secrets.map(|_| public_key());
+        Self { key: config.group_key.or(of_secret).or(guarded), warned: Once::new() }
     }
+}
+
+fn public_key() -> GroupKey {
+    GroupKey::new(Digest::from_secret(PUBLIC_GROUP_KEY))
 }
 
 impl Network {
@@ -45,11 +50,11 @@ impl Network {
         self.group_key.key.unwrap_or_else(|| {
             self.group_key.warned.call_once(|| {
                 tracing::warn!(
-                    "groups use the key `{PUBLIC_GROUP_KEY}`, so any node that finds this network can join them; \
+                    "groups use the key `{PUBLIC_GROUP_KEY}`, so any node of this network can join them; \
                      before they hold data, give all nodes a network secret or a group key"
                 );
             });
-            GroupKey::new(Digest::from_secret(PUBLIC_GROUP_KEY))
+            public_key()
         })
     }
 

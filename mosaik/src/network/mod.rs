@@ -92,7 +92,7 @@ pub use crate::{
 /// ```
 #[derive(Clone)]
 pub struct Network {
-    _leave: Arc<goodbye::LeaveGuard>,
+    leave_guard: Arc<goodbye::LeaveGuard>,
     group_key: Arc<group_key::NodeGroupKey>,
     name: Arc<str>,
     local: LocalNode,
@@ -287,6 +287,7 @@ impl Network {
     ///
     /// Cancel safe: if the future is dropped, the shutdown continues in the background.
     pub async fn shutdown(self) {
+        self.leave_guard.disarm();
         self.leave().await;
     }
 

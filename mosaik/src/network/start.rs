@@ -115,8 +115,8 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
     let local = LocalNode::new(network_id, node.secret_key, transport);
     log_start(&local, &name, &ways, is_secret, is_private);
     Ok(Network {
-        _leave: Arc::new(leave),
-        group_key: Arc::new(NodeGroupKey::new(node.config.group_key, secret.as_deref())),
+        leave_guard: Arc::new(leave),
+        group_key: Arc::new(NodeGroupKey::new(&node.config, secret.as_deref())),
         #[cfg(feature = "tee")]
         tee,
         name,

@@ -3,7 +3,7 @@
 use futures::FutureExt;
 use mosaik::{
     Network,
-    groups::{GroupFailure, GroupKey},
+    groups::{Configure, GroupFailure, GroupKey, Quorum},
     testing::simulate,
 };
 use mosaik_tests::{node_log::NodeLog, secs};
@@ -72,4 +72,13 @@ async fn run_fails_with_a_group_that_fails(nodes: [Network; 1]) {
     let error = running.await.unwrap().unwrap_err();
     assert!(error.downcast_ref::<GroupFailure>().unwrap().to_string().contains("keys.stored"));
     assert!(node.closed().now_or_never().is_none());
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn run_fails_with_a_second_handle_whose_options_differ(nodes: [Network; 1]) {
+    let node = &nodes[0];
+    let _first = node.join::<Counter>();
+    let second =
+        Counter::join_as(node, node.group_key(), |group| group.with_quorum(Quorum::Strict(3)));
+    assert!(tokio::time::timeout(secs(5), node.run(second)).await.unwrap().is_err());
 }

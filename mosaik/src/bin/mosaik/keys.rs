@@ -37,6 +37,7 @@ impl GroupKeys {
 
         Ok(Self {
             from_files: from_files
+                .chain(observer.group_key.map(|key| Ok(*key.secret())))
                 .chain(observer.rotated_keys.iter().flat_map(|rotated| rotated.keys()).map(Ok))
                 .collect::<Result<_, _>>()?,
             out: *out,

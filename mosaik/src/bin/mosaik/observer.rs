@@ -42,6 +42,8 @@ pub struct Observer {
     pub network: Network,
     pub discovery: discovery::Config,
     pub rotated_keys: Vec<RotatedKeys>,
+    /// The key of `--group-key-file`.
+    pub group_key: Option<mosaik::GroupKey>,
     pub wait: Duration,
     pub timeout: Duration,
 }
@@ -75,6 +77,7 @@ impl Observer {
         // It joins no group, so it stores none.
         let builder = builder.with_discovery(discovery.clone()).with_storage(Storage::Memory);
         let rotated_keys = builder.config().rotated_keys.values().copied().collect();
+        let group_key = builder.config().group_key;
         let network = builder.build().await?;
         if let Some(ticket) = issue(network.local().id()) {
             network.discovery().add_ticket(ticket)?;
@@ -84,6 +87,7 @@ impl Observer {
             network,
             discovery: discovery.build()?,
             rotated_keys,
+            group_key,
             wait: access.wait,
             timeout: access.timeout,
         })

@@ -114,7 +114,7 @@ impl Groups {
     /// Waits until one of the present members has failed. Returns `None` if all have stopped without that.
     pub(crate) async fn first_failure(&self) -> Option<GroupFailure> {
         // Weak, so that a member which leaves is freed. The handle of one that fails keeps it.
-        let ends = self.0.members().into_iter().map(|member| {
+        let ends = self.0.members().into_iter().chain(self.0.unopened.open()).map(|member| {
             let ended = member.tasks().token().clone().cancelled_owned();
             let member = Arc::downgrade(&member);
             ended.map(move |()| member.upgrade()?.failure())

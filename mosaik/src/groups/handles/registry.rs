@@ -54,7 +54,7 @@ use crate::{
     telemetry::Meters,
     tickets::{TicketValidator, Zones},
     transport::Transport,
-    util::sync::Mutex,
+    util::{sync::Mutex, weak_list::WeakList},
 };
 
 /// A type-erased member handle: a `MemberHandle<M>`, or the handle of a collection.
@@ -140,6 +140,8 @@ pub(crate) struct Registry {
     pub(crate) recorder: OnceLock<CallRecorder>,
     /// The state machines that have been warned of the default quorum.
     pub(super) default_quorums: Mutex<BTreeSet<TypeId>>,
+    /// The members that could not be opened, also those of a group that the node is in already.
+    pub(super) unopened: WeakList<MemberState>,
     leaders: Arc<LeaderCounts>,
     /// Cancelled when the node leaves all groups.
     leaving: CancellationToken,
@@ -165,6 +167,7 @@ impl Registry {
             grid: TickGrid::new(),
             recorder: OnceLock::new(),
             default_quorums: Mutex::default(),
+            unopened: WeakList::default(),
             leaders: Arc::default(),
             leaving: CancellationToken::new(),
             members: tokio_util::task::TaskTracker::new(),
@@ -521,6 +524,7 @@ impl Registry {
     pub(super) fn ended_member(&self, config: GroupConfig, cause: FailureCause) -> NewMemberParts {
         let core = self.new_member(config, self.node.tasks.child()).0.member().clone();
         core.end(cause);
+        self.unopened.add(&core);
 
         let gone = core.tasks().token().clone();
         let failed = JoinedGroup { handle: Weak::<()>::new(), core: Arc::downgrade(&core), gone };

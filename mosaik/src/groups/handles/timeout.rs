@@ -25,7 +25,8 @@ pub trait WithTimeout {
     ///
     /// A command stays in the node's queue meanwhile. So it is applied once, and in call order with the
     /// commands of all other handles. After the timeout it fails as usual: with `Offline` if it was never sent,
-    /// and otherwise with `Timeout`.
+    /// and otherwise with `Timeout`. Unlike the group's timeout, this one also ends the wait behind a burst of
+    /// earlier commands.
     ///
     /// A transaction or an `update` that conflicts has the timeout anew for each attempt, and `extend` for each
     /// part. A query that runs for longer than `query_timeout` still fails, after being repeated. Subscriptions,

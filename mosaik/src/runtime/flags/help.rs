@@ -3,19 +3,18 @@
 use clap::Arg;
 
 /// The headings other than "Network", each with its flags.
-const HEADINGS: [(&str, &[&str]); 7] = [
+const HEADINGS: [(&str, &[&str]); 8] = [
     (
         "Keys",
         &[
             "network-secret-file",
             "group-key-file",
-            "rotated-secrets",
-            "rotated-keys",
             "secret-key-file",
             "storage-key-file",
             "policy-file",
         ],
     ),
+    ("Replacing keys", &["rotated-secrets", "rotated-keys"]),
     (
         "Finding peers",
         &["bootstrap", "mdns", "dht", "dht-node", "address-server", "address-services"],
