@@ -44,6 +44,7 @@ impl Collector {
 }
 
 fn install(collector: Collector) -> anyhow::Result<()> {
+    // One that does I/O needs `with_batch_exporter`, or it would hold up calls and commands.
     let provider = SdkTracerProvider::builder().with_simple_exporter(collector).build();
     let layer = tracing_opentelemetry::layer().with_tracer(provider.tracer("shop"));
     let filter =

@@ -3,7 +3,10 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use mosaik::{futures::StreamExt, groups::Delivery};
+use mosaik::{
+    futures::StreamExt,
+    groups::{Delivery, OutboxError},
+};
 use tokio::time::{sleep, timeout};
 use tokio_postgres::{Client, NoTls};
 
@@ -23,10 +26,11 @@ const INSERT: &str = "INSERT INTO deposits
 
 /// Every node runs it. One holds the name and archives, and the others wait to take over.
 pub async fn run(ledger: LedgerHandle, url: String) {
-    loop {
-        if let Err(error) = archive(&ledger, &url).await {
-            tracing::warn!("the archiver starts again: {error:#}");
+    while let Err(error) = archive(&ledger, &url).await {
+        if error.downcast_ref() == Some(&OutboxError::GroupTerminated) {
+            return;
         }
+        tracing::warn!("the archiver starts again: {error:#}");
         sleep(Duration::from_secs(1)).await;
     }
 }

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use anyhow::{Context, ensure};
 use mosaik::{
     Network, PeerId,
-    groups::{ApplyContext, CommandError, GroupEvent, GroupKey, Pending, QueryError},
+    groups::{ApplyContext, CommandError, GroupEvent, WithTimeout},
 };
 use tokio::{
     sync::{mpsc, watch},
@@ -16,6 +16,8 @@ use crate::report::{Order, Report};
 
 /// The interval between a node's commands.
 const PACE: Duration = Duration::from_millis(4);
+/// The longest outage that commands and queries wait out.
+const OUTAGE: Duration = Duration::from_secs(120);
 
 /// One counter per node, replicated on every member.
 #[mosaik::group_state("tour.counts", quorum = 3)]
@@ -43,7 +45,7 @@ impl Counts {
 pub async fn run(network: &Network, mut orders: mpsc::Receiver<Order>) -> anyhow::Result<()> {
     while orders.recv().await.context("the order channel closed")? != Order::Join {}
 
-    let group = Counts::join(network, GroupKey::new(*network.network_id()));
+    let group = network.join::<Counts>().with_timeout(OUTAGE);
     let mut events = group.events();
     let (counting, is_enabled) = watch::channel(false);
 
@@ -63,7 +65,7 @@ pub async fn run(network: &Network, mut orders: mpsc::Receiver<Order>) -> anyhow
             match orders.recv().await.context("the order channel closed")? {
                 Order::Count => drop(counting.send_replace(true)),
                 Order::Halt => drop(counting.send_replace(false)),
-                Order::Read => Report::Read(read(&group).await?).send(),
+                Order::Read => Report::Read(group.all().await?).send(),
                 _ => {}
             }
         }
@@ -86,10 +88,10 @@ async fn count(
     loop {
         enabled.wait_for(|enabled| *enabled).await?;
         while *enabled.borrow() {
-            let count = match count_one(group).await {
+            let count = match group.count().await {
                 // The command is committed, but this member was too slow to get its response.
                 Err(CommandError::Lagging { .. }) => {
-                    read(group).await?.get(&local).copied().unwrap_or(0)
+                    group.all().await?.get(&local).copied().unwrap_or(0)
                 }
                 count => count.context("a command failed")?,
             };
@@ -102,43 +104,5 @@ async fn count(
             sleep(PACE).await;
         }
         Report::Halted(counted).send();
-    }
-}
-
-async fn count_one(group: &CountsHandle) -> Result<u64, CommandError<Counts>> {
-    loop {
-        match group.count().await {
-            Ok(count) => return Ok(count),
-            // There was no leader and the command was not applied, so it is safe to resubmit.
-            Err(CommandError::Offline(_)) => {}
-            // The command may have been applied. Resubmitting it could count twice.
-            Err(CommandError::Timeout(pending)) => return retry_pending(pending).await,
-            Err(error) => return Err(error),
-        }
-    }
-}
-
-/// Retries a timed-out command, which the group applies at most once.
-async fn retry_pending(mut pending: Pending<Counts>) -> Result<u64, CommandError<Counts>> {
-    loop {
-        match pending.retry().await {
-            Ok(done) => {
-                let CountsReply::Count(count) = done.responses[0];
-                return Ok(count);
-            }
-            Err(CommandError::Timeout(again)) => pending = again,
-            Err(error) => return Err(error),
-        }
-    }
-}
-
-async fn read(group: &CountsHandle) -> anyhow::Result<BTreeMap<PeerId, u64>> {
-    loop {
-        match group.all().await {
-            Ok(counts) => return Ok(counts),
-            // There was no leader.
-            Err(QueryError::Offline(_)) => {}
-            Err(error) => return Err(error).context("a query failed"),
-        }
     }
 }

@@ -2,7 +2,7 @@
 
 use anyhow::bail;
 use mosaik::{
-    groups::{CommandError, GroupKey},
+    groups::CommandError,
     testing::{Faults, Simulation},
 };
 
@@ -25,8 +25,7 @@ pub fn run(story: &mut Story) -> anyhow::Result<()> {
 
 async fn upgrade(story: &mut Story, simulation: Simulation) -> anyhow::Result<()> {
     let mut nodes = simulation.nodes(3).await;
-    let key = GroupKey::from_secret("tour.shop");
-    let old = Vec::from_iter(nodes.iter().map(|node| v1::Shop::join(node, key)));
+    let old = Vec::from_iter(nodes.iter().map(|node| node.join::<v1::Shop>()));
     old[0].when().online().await;
     old[0].place(v1::Order { number: 0 }).await?;
 
@@ -34,7 +33,7 @@ async fn upgrade(story: &mut Story, simulation: Simulation) -> anyhow::Result<()
     let mut new = Vec::new();
     for (node, number) in (0..3).zip(1..) {
         nodes.restart(node).await;
-        let shop = v2::Shop::join(&nodes[node], key);
+        let shop = nodes[node].join::<v2::Shop>();
         nodes[node].readiness().wait().await?;
         shop.place(v2::Order { number, note: None }).await?;
         story.progress(format!("node {number} is new, and takes an order without a note"));

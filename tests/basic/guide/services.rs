@@ -83,17 +83,16 @@ mod shop;
 
 #[mosaik::network_test(sim, disk, seed = 1)]
 async fn client_buys_a_seat(nodes: [Network; 4]) -> anyhow::Result<()> {
-    use mosaik::groups::{ClientOf, Connect, GroupKey};
+    use mosaik::groups::ClientOf;
     use shop::{Choice, Shop};
 
-    let key = GroupKey::from_secret("test");
-    let servers = [0, 1, 2].map(|at| Shop::join(&nodes[at], key));
+    let servers = [0, 1, 2].map(|at| nodes[at].join::<Shop>());
     servers[0].when().online().await;
     servers[0].open(1, Default::default()).await?;
     let [_, _, _, network] = nodes;
     let (request_id, choice) = (1, Choice { seat: 1, buyer: "Ada".into() });
 
-    let shop: ClientOf<Shop> = Shop::client(&network, key);
+    let shop: ClientOf<Shop> = network.client::<Shop>();
     let order = shop.once(request_id).buy(choice).await?;
     assert_eq!(shop.orders(0).await?, [order.unwrap()]);
     Ok(())
