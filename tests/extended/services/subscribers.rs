@@ -92,6 +92,7 @@ async fn waiting_replica_takes_over_at_a_stop_without_a_repeat(nodes: [Network; 
 #[ignore = "long"]
 async fn holder_keeps_its_name_across_a_failover_and_loses_it_when_cut_off(nodes: [Network; 4]) {
     let members = journals(&nodes).await;
+    let log = NodeLog::listen_at(tracing::Level::INFO);
     for line in 0..3 {
         members[0].write(line).await.unwrap();
     }
@@ -102,9 +103,11 @@ async fn holder_keeps_its_name_across_a_failover_and_loses_it_when_cut_off(nodes
     assert!(timeout(secs(15), standby.next()).await.is_err());
     nodes.crash(leader);
     assert!(timeout(secs(30), standby.next()).await.is_err());
+    assert_eq!([log.count("is now led by this node"), log.count("takes over")], [1, 0]);
 
     nodes.partition(&[&[0, 1, 2], &[3]]);
     assert_eq!(*timeout(secs(12), standby.next()).await.unwrap().unwrap().unwrap(), 1);
+    assert_eq!(log.count("takes over"), 1);
     assert!(
         timeout(secs(1), holder.next()).await.is_err(),
         "it has the item, and must not yield it"

@@ -70,18 +70,22 @@ impl MemberCounters {
         self.snapshots.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Counts the elections and the leader change between two observations.
-    pub(crate) fn record_status_change(&self, before: &LeaderStatus, now: &LeaderStatus) {
+    /// Counts the elections and the leader change between two observations. Returns the leader that another
+    /// has replaced.
+    pub(crate) fn record_status_change(
+        &self,
+        before: &LeaderStatus,
+        now: &LeaderStatus,
+    ) -> Option<PeerId> {
         // A new member does not count the elections from before it joined.
         let first = u64::from(before.term.is_zero() && !now.term.is_zero());
         let more = if before.term.is_zero() { first } else { (now.term - before.term).0 };
         self.elections.fetch_add(more, Ordering::Relaxed);
 
         let mut led = self.led.lock();
-        if now.leader.is_some() && now.leader != *led {
-            *led = now.leader;
-            self.leader_changes.fetch_add(1, Ordering::Relaxed);
-        }
+        let leader = now.leader.filter(|leader| Some(*leader) != *led)?;
+        self.leader_changes.fetch_add(1, Ordering::Relaxed);
+        led.replace(leader)
     }
 }
 

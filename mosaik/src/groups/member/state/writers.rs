@@ -56,7 +56,12 @@ impl MemberWriter {
         }
         let before = self.0.condition();
         self.0.replace_status(now);
-        self.0.counts.record_status_change(&before, &now);
+        if let Some(previous) = self.0.counts.record_status_change(&before, &now)
+            && now.leader == Some(self.0.local())
+        {
+            let config = self.0.config();
+            tracing::info!(group = %config.id.fmt_short(), "{} is now led by this node, in place of {}", config.title.name, previous.fmt_short());
+        }
 
         if before.leader != now.leader || before.leader.is_some() && before.term != now.term {
             self.0.emit(GroupEvent::LeaderChanged { leader: now.leader, term: now.term });

@@ -173,6 +173,7 @@ impl SubscriberLease {
             let config = self.requests.core.config();
             tracing::info!(group = %config.id.fmt_short(), subscriber = self.request.name, "this subscriber of {} waits until its name is free", config.title.name);
             while !self.send_later(|| LeaseAction::Acquire).await {}
+            tracing::info!(group = %config.id.fmt_short(), subscriber = self.request.name, "this subscriber of {} takes over", config.title.name);
         }
         while self.send_later(|| LeaseAction::Renew(holder())).await {}
     }
