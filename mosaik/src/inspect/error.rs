@@ -65,7 +65,9 @@ pub enum InspectRefusal {
     #[error("the peer does not have it, or no longer")]
     NotFound,
     /// The stream, function or group requires a ticket, or sets a condition, that this node fails.
-    #[error("refused: this node lacks a valid ticket for it, or fails one of its conditions")]
+    #[error(
+        "refused: this node lacks a valid ticket for it, or fails one of its conditions; give the `mosaik` command one with --ticket"
+    )]
     NotAllowed,
     /// The node has not received this node's record or tickets yet.
     #[error("refused: the peer lacks this node's record or tickets; check that the clocks agree")]

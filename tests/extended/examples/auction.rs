@@ -397,7 +397,7 @@ fn recover(machines: &mut Machines<'_>) {
 
     operator.until("groups", |result| result.as_ref().ok()?.contains("offline").then_some(()));
     let refusal = operator.run_as_anybody("groups recover auction.book").unwrap_err();
-    assert!(refusal.contains("lacks a valid ticket"), "{refusal}");
+    assert!(refusal.contains("lacks a valid ticket") && refusal.contains("--ticket"), "{refusal}");
     operator.until_done("groups recover auction.book");
 
     BOOKS[1..].iter().for_each(|name| machines.start(name, "--join-only"));
