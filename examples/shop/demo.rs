@@ -1,4 +1,4 @@
-//! The role `demo`: stands in for a load balancer.
+//! The role `demo`: puts seats on sale, and stands in for a load balancer.
 
 use std::{net::SocketAddr, time::Duration};
 
@@ -13,9 +13,7 @@ use tokio::{
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub async fn demo(network: Network) -> Result<()> {
-    let mut catalog = network.discovery().catalog_watch();
-    let started = catalog.wait_for(|catalog| !api_addresses(catalog).is_empty());
-    let started = timeout(START_TIMEOUT, started).await;
+    let started = timeout(START_TIMEOUT, start(&network)).await;
     started.context("the shop has not started; see the errors above")??;
 
     let listener = TcpListener::bind("127.0.0.1:0").await?;
@@ -30,6 +28,15 @@ pub async fn demo(network: Network) -> Result<()> {
             copy_bidirectional(&mut browser, &mut api).await
         });
     }
+}
+
+/// Adds the seats, and waits for an API node.
+async fn start(network: &Network) -> Result<()> {
+    crate::commands::add_seats(&network.client::<crate::state::Shop>()).await?;
+
+    let mut catalog = network.discovery().catalog_watch();
+    catalog.wait_for(|catalog| !api_addresses(catalog).is_empty()).await?;
+    Ok(())
 }
 
 /// Returns the loopback addresses that API nodes have published, in the order of the nodes' names.

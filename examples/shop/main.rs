@@ -1,6 +1,7 @@
 //! A ticket shop. The guide's tutorial builds it in steps.
 
 mod api;
+mod commands;
 mod demo;
 mod mailer;
 mod state;
@@ -9,34 +10,36 @@ mod tests;
 
 use std::time::Duration;
 
-use mosaik::{Network, clap, groups::WithTimeout, network::RoleArgs, primitives::json::Json};
+use mosaik::{Network, clap, groups::WithTimeout, network::RoleArgs};
 
+use commands::{Args, open};
 use demo::demo;
 use state::Shop;
 
-#[mosaik::main("shop", offline = true, roles(api = 2, mailer, server = 3, demo = 0))]
-async fn main(_: Network) {}
+#[mosaik::main(
+    "shop",
+    offline = true,
+    roles(api = 2, mailer, server = 3, open = 0, demo = 0),
+    default_env = Args::default_env
+)]
+async fn main(_: Network, _: Args) {}
 
 #[derive(clap::Args)]
-struct ApiArgs {
-    /// Address at which to serve HTTP; default: this machine, from port 8080
-    #[arg(long)]
-    address: Option<String>,
-    /// Add seats until there are this many
-    #[arg(long, default_value_t = 96)]
-    seats: u32,
-    /// Price of the added seats
-    #[arg(long, default_value = "19.90")]
-    price: rust_decimal::Decimal,
+struct Listen {
+    /// HTTP port of the first API node
+    #[arg(long, default_value_t = 8080)]
+    port: u16,
 }
 
-async fn api(network: Network, RoleArgs(args): RoleArgs<ApiArgs>) -> anyhow::Result<()> {
+async fn api(network: Network, args: Args, listen: RoleArgs<Listen>) -> anyhow::Result<()> {
     let shop = network.client::<Shop>().with_timeout(Duration::from_secs(5));
-    shop.online().await;
-    shop.open(args.seats, Json(args.price)).await?;
+    if let Some(address) = args.address() {
+        return api::run(&network, shop, &address).await;
+    }
+    commands::add_seats(&shop).await?;
 
-    let address = format!("127.0.0.1:{}", 8080 + network.roles().index());
-    api::run(&network, shop, &args.address.unwrap_or(address)).await
+    let port = listen.0.port.saturating_add(network.roles().index());
+    api::run(&network, shop, &format!("127.0.0.1:{port}")).await
 }
 
 async fn mailer(network: Network) -> anyhow::Result<()> {

@@ -38,7 +38,7 @@ pub struct Shop {
     holds: mosaik::imbl::OrdSet<(DateTime<Utc>, u32)>,
     #[outbox(keep = 100_000)]
     changes: Outbox<Seat>,
-    #[outbox(keep = "7d")]
+    #[outbox(until_done = "mailer")]
     sales: Outbox<(String, Order)>,
 }
 

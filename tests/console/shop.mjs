@@ -28,8 +28,7 @@ if (!chromium) {
 	process.exit(77);
 }
 const cwd = await mkdtemp(join(tmpdir(), "shop-"));
-const env = { ...process.env, MOSAIK_NETWORK: crypto.randomUUID(), MOSAIK_OFFLINE: "true", MOSAIK_CONSOLE: "false", MOSAIK_LOG: "warn" };
-const DEMO = `--local-cluster=restart --role demo --address 127.0.0.1:0 --data-dir shop-data --network ${env.MOSAIK_NETWORK}`;
+const env = { ...process.env, MOSAIK_NETWORK: crypto.randomUUID(), MOSAIK_OFFLINE: "true", MOSAIK_CONSOLE: "false" };
 
 /** @param {string} example */
 async function install(example) {
@@ -45,7 +44,7 @@ const leader = async () => /\((server-\d)\) +leader/.exec(await mosaik("groups")
 
 await install(picture ? "shop" : "shop-7");
 // With the usual limit on open files, which an API node must raise. It then has 5,130 event streams at most.
-const demo = spawn("sh", ["-c", "ulimit -Sn 1024 && ulimit -Hn 7600 && exec ./shop " + DEMO], { cwd, env, detached: true, stdio: ["ignore", "pipe", "pipe"] });
+const demo = spawn("sh", ["-c", "ulimit -Sn 1024 && ulimit -Hn 7600 && exec ./shop demo"], { cwd, env, detached: true, stdio: ["ignore", "pipe", "pipe"] });
 /** @type {string[]} */
 const lines = [];
 createInterface({ input: demo.stdout }).on("line", (line) => lines.push(line.replace(/ +\| /, " | ")));

@@ -113,21 +113,26 @@ async fn each_step_runs() {
         }
     }
 
-    api_nodes_take_their_flags().await;
+    subcommands_run_their_roles().await;
 }
 
-async fn api_nodes_take_their_flags() {
+async fn subcommands_run_their_roles() {
     let (network, address) = (unique_name(), free_address());
     let start = |args: &[&str]| Process::start(&mut shop(7, &network, args)).unwrap();
     let folders = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let paths = folders.each_ref().map(|folder| folder.path().to_str().unwrap());
-    let _servers = paths.map(|path| start(&["--role", "server", "--data-dir", path]));
-    let _api = start(&["--role", "api", "--address", &address.to_string(), "--seats", "7"]);
+    let _servers = paths.map(|path| start(&["server", "--data-dir", path]));
+    let _api = start(&["api", &address.to_string()]);
     await_ready(address).await;
 
+    assert_succeeds(start(&["open", "7", "19.90"]));
     assert_sells_once(address, 7);
-    assert_eq!(post(address, "/orders", 3, 8, "Ada").0, 409, "there are seven seats");
-    assert_mails(start(&["--role", "mailer"]));
+    assert_eq!(post(address, "/orders", 3, 8, "Ada").0, 409, "only `open` adds seats");
+    assert_mails(start(&["mailer"]));
+
+    let address = free_address();
+    let _second_api = start(&["--role", "api", "--port", &address.port().to_string()]);
+    await_ready(address).await;
 }
 
 fn target() -> &'static Path {
