@@ -5,7 +5,7 @@ mod auction;
 mod roles;
 mod trial;
 
-use mosaik::{Network, tickets::TrustZone};
+use mosaik::{Network, network::Setup, tickets::TrustZone};
 use roles::{board, book, gateway, simulator};
 use trial::{demo, fetch_key, keys};
 
@@ -16,9 +16,10 @@ use trial::{demo, fetch_key, keys};
     offline = true,
     log = "warn"
 )]
-async fn main(network: Network) -> anyhow::Result<()> {
+async fn main(network: Network) -> anyhow::Result<Setup<TrustZone>> {
     let images = trial::images(&network)?;
-    network.zones().define(TrustZone::new("bids").require(images).operators(trial::on_call()));
+    let zone = TrustZone::new("bids").require(images).operators(trial::on_call());
+    network.zones().define(zone.clone());
     network.tee().install_own_ticket().await?;
-    Ok(())
+    Ok(Setup(zone))
 }

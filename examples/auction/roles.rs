@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use mosaik::{
     Network,
     collections::{CollectionConfig, Map},
     futures::TryStreamExt,
     groups::{ClientOf, Storage},
+    network::Setup,
+    tickets::TrustZone,
 };
 
 use crate::auction::{Bid, Book, bid, close, round, simulate};
@@ -22,8 +24,7 @@ pub fn on_disk() -> CollectionConfig {
 }
 
 /// Takes requests from outside the zone. A real bidder would verify the gateway's attestation first.
-pub async fn gateway(network: Network) -> Result<()> {
-    let zone = network.zones().get("bids").context("`main` defines the zone")?;
+pub async fn gateway(network: Network, Setup(zone): Setup<TrustZone>) -> Result<()> {
     let (client, simulate) = (network.client::<Book>(), simulate::caller(&network));
     client.online().or_ended().await?;
     simulate.when().available().await;
