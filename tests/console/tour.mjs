@@ -33,6 +33,7 @@ try {
 	await until(page, "four nodes are drawn", async () => (await page.locator(".graph .node").count()) === 4);
 	await until(page, "six flows have a rate", async () => (await flows.count()) === 6);
 	await page.locator(".tile.group .leader").first().waitFor();
+	await until(page, "all nodes are ready", async () => (await page.getByText("not ready").count()) === 0);
 	if (picture) await page.screenshot({ path: picture });
 	await select(page, "collections", "tour.fair");
 	await page.locator("#panel", { hasText: "apples" }).waitFor();
