@@ -208,7 +208,8 @@ pub mod monitoring {
 /// State machines that are written without `#[group_state]`.
 pub mod state_machines {
     pub use super::replica::machine::{
-        Command, CommandRng, Migration, NoOp, Query, QueryResult, Response, StateMachine,
-        StateMachineMessage, decode_state, digest_state, encode_state,
+        Command, CommandRng, Migration, NoOp, Query, QueryResult, Response, SnapshotReader,
+        SnapshotWriter, StateMachine, StateMachineMessage, decode_state, digest_state,
+        encode_state,
     };
 }

@@ -10,7 +10,10 @@ use super::{
     encode::encode_into,
     json::CURE,
 };
-use crate::system::panics::{WITHHELD, is_confidential};
+use crate::{
+    system::panics::{WITHHELD, is_confidential},
+    util::blob::BlobReader,
+};
 
 /// A value that could not be encoded. Nothing was sent.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -94,6 +97,19 @@ pub(crate) fn decode_prefix<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, Deco
 pub(crate) fn take<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), DecodeError> {
     let mut decoder = BoundedDecoder::new(bytes);
     Ok((T::deserialize(&mut decoder)?, decoder.rest()))
+}
+
+/// Like [`take`], from bytes that need not be in memory. It fails for a type that only takes borrowed
+/// strings. The value of a trial lacks the elements of its collections.
+pub(crate) fn read<T: DeserializeOwned>(
+    input: &mut BlobReader<'_>,
+    is_trial: bool,
+) -> Result<T, DecodeError> {
+    let mut decoder = BoundedDecoder::new(input);
+    if is_trial {
+        decoder.begin_trial::<T>();
+    }
+    T::deserialize(&mut decoder)
 }
 
 /// For `deserialize_with` on the last fields of a message, which earlier releases do not send.

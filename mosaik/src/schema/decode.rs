@@ -5,6 +5,8 @@
 
 mod access;
 mod error;
+mod input;
+mod trial;
 
 #[cfg(test)]
 mod tests;
@@ -14,10 +16,11 @@ pub use error::DecodeError;
 use std::{any::type_name, cell::Cell};
 
 use castaway::cast;
-use serde::de::{self, Visitor};
+use serde::de::{self, DeserializeSeed, Visitor};
 
 use super::varint;
-use access::{EnumDecoder, SequenceDecoder};
+use access::{EnumDecoder, SequenceDecoder, TupleDecoder};
+use input::{Input, InputBytes};
 
 /// Maximum nesting depth of a value, including values encoded inside it. The receiver refuses a
 /// deeper one with [`DecodeError::TooDeep`].
@@ -73,9 +76,9 @@ pub(super) fn one_level_deeper<T>(decode: impl FnOnce() -> T) -> Result<T> {
 }
 
 /// A serde deserializer over postcard's format.
-pub(super) struct BoundedDecoder<'de> {
+pub(super) struct BoundedDecoder<I> {
     /// The unread input.
-    input: &'de [u8],
+    input: I,
     /// The length of the whole input.
     total: usize,
     /// The remaining levels of nesting.
@@ -84,30 +87,40 @@ pub(super) struct BoundedDecoder<'de> {
     empty_elements: usize,
     /// The number of elements still expected by the enclosing sequences.
     elements_to_come: usize,
+    /// In a [`trial`], where collections may stay empty: the name of the next value's type.
+    trial: Option<&'static str>,
 }
 
 macro_rules! varint {
     ($($name:ident: $integer:ty = $take:ident),* $(,)?) => {$(
         #[inline]
         fn $name(&mut self) -> Result<$integer> {
-            let (number, rest) = varint::$take(self.input).map_err(|error| match error {
-                varint::VarintError::Incomplete => DecodeError::UnexpectedEnd,
-                varint::VarintError::Invalid => DecodeError::BadInteger,
-            })?;
-            self.input = rest;
-            Ok(number)
+            self.input.parse(<$integer>::BITS.div_ceil(7) as usize, |bytes| {
+                varint::$take(bytes).map_err(|error| match error {
+                    varint::VarintError::Incomplete => DecodeError::UnexpectedEnd,
+                    varint::VarintError::Invalid => DecodeError::BadInteger,
+                })
+            })
         }
     )*};
 }
 
-impl<'de> BoundedDecoder<'de> {
-    pub(super) fn new(input: &'de [u8]) -> Self {
-        let DecodeBudget { levels_left, owed } = INNER.get();
-        Self { input, total: input.len(), levels_left, empty_elements: 0, elements_to_come: owed }
-    }
-
+impl<'de> BoundedDecoder<&'de [u8]> {
     pub(super) fn rest(&self) -> &'de [u8] {
         self.input
+    }
+}
+
+impl<'de, I: Input<'de>> BoundedDecoder<I> {
+    pub(super) fn new(input: I) -> Self {
+        let DecodeBudget { levels_left, owed } = INNER.get();
+        let total = input.len();
+        Self { input, total, levels_left, empty_elements: 0, elements_to_come: owed, trial: None }
+    }
+
+    /// Makes the decoding of a `T` a [`trial`].
+    pub(super) fn begin_trial<T>(&mut self) {
+        self.trial = Some(type_name::<T>());
     }
 
     /// Fails if there are bytes left.
@@ -127,51 +140,51 @@ impl<'de> BoundedDecoder<'de> {
 
     #[inline]
     fn byte(&mut self) -> Result<u8> {
-        let (&byte, rest) = self.input.split_first().ok_or(DecodeError::UnexpectedEnd)?;
-        self.input = rest;
-        Ok(byte)
+        self.array().map(|[byte]| byte)
     }
 
     #[inline]
     fn array<const N: usize>(&mut self) -> Result<[u8; N]> {
-        let (head, rest) = self.input.split_first_chunk().ok_or(DecodeError::UnexpectedEnd)?;
-        self.input = rest;
-        Ok(*head)
+        self.input.parse(N, |bytes| {
+            let (head, rest) = bytes.split_first_chunk().ok_or(DecodeError::UnexpectedEnd)?;
+            Ok((*head, rest))
+        })
     }
 
-    /// Reads a length-prefixed byte string.
+    /// Reads the length of a byte string.
     #[inline]
-    fn byte_string(&mut self) -> Result<&'de [u8]> {
-        let len = usize::try_from(self.varint_u64()?).map_err(|_| DecodeError::TooLong)?;
-        let (head, rest) = self.input.split_at_checked(len).ok_or(DecodeError::TooLong)?;
-        self.input = rest;
-        Ok(head)
+    fn length(&mut self) -> Result<usize> {
+        usize::try_from(self.varint_u64()?).map_err(|_| DecodeError::TooLong)
     }
 
     /// Passes the visitor a byte string, which may contain an encoded value.
     #[inline]
     fn visit_byte_string<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value> {
-        let bytes = self.byte_string()?;
-        let owed = self.elements_to_come.saturating_sub(self.input.len());
+        let len = self.length()?;
+        let owed = self.elements_to_come.saturating_sub(self.input.len().saturating_sub(len));
         let _within = DecodeBudgetGuard::new(DecodeBudget { levels_left: self.levels_left, owed });
-        visitor.visit_borrowed_bytes(bytes)
+        match self.input.take(len)? {
+            InputBytes::Borrowed(bytes) => visitor.visit_borrowed_bytes(bytes),
+            InputBytes::Transient(bytes) => visitor.visit_bytes(bytes),
+        }
     }
 
     /// Takes an empty vector from the visitor of `Vec<u8>`, and fills it by one copy.
     #[inline]
     fn byte_vec<V: Visitor<'de>>(&mut self, len: usize, visitor: V) -> Result<V::Value> {
-        let (bytes, rest) = self.input.split_at_checked(len).ok_or(DecodeError::UnexpectedEnd)?;
-        self.input = rest;
-
         let mut value = visitor.visit_seq(SequenceDecoder::new(self, 0))?;
         let vec = cast!(&mut value, &mut Vec<u8>).ok().expect("the visitor makes a `Vec<u8>`");
-        vec.extend_from_slice(bytes);
+        vec.extend_from_slice(self.input.take(len)?.as_slice());
         Ok(value)
     }
 
     #[inline]
-    fn text(&mut self) -> Result<&'de str> {
-        std::str::from_utf8(self.byte_string()?).map_err(|_| DecodeError::BadText)
+    fn visit_text<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value> {
+        let len = self.length()?;
+        match self.input.take(len)? {
+            InputBytes::Borrowed(bytes) => visitor.visit_borrowed_str(text(bytes)?),
+            InputBytes::Transient(bytes) => visitor.visit_str(text(bytes)?),
+        }
     }
 
     /// Reads the number of elements of a sequence or map.
@@ -180,7 +193,7 @@ impl<'de> BoundedDecoder<'de> {
     /// allocated for it.
     #[inline]
     fn element_count(&mut self) -> Result<usize> {
-        let count = usize::try_from(self.varint_u64()?).map_err(|_| DecodeError::TooLong)?;
+        let count = self.length()?;
         // The elements of one type either all take bytes or all take none.
         if count > self.input.len().max(self.spare_empty_elements()) {
             return Err(DecodeError::TooLong);
@@ -195,19 +208,47 @@ impl<'de> BoundedDecoder<'de> {
         (SPARE_EMPTY_ELEMENTS + consumed).saturating_sub(self.empty_elements)
     }
 
-    /// Runs `read` one level deeper.
+    /// Runs `read` one level deeper, with a visitor of the type `V`.
     #[inline]
-    fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T>) -> Result<T> {
+    fn nested<V: Visitor<'de>>(
+        &mut self,
+        read: impl FnOnce(&mut Self) -> Result<V::Value>,
+    ) -> Result<V::Value> {
         self.levels_left = self.levels_left.checked_sub(1).ok_or(DecodeError::TooDeep)?;
+        let outer = self.trial;
+        if I::HAS_TRIALS
+            && let Some(expected) = outer
+            && !trial::is_unchecked(expected, type_name::<V::Value>(), type_name::<V>())
+        {
+            self.trial = None;
+        }
+
         let value = read(self)?;
+        if I::HAS_TRIALS {
+            self.trial = outer;
+        }
         self.levels_left += 1;
         Ok(value)
     }
 
+    /// Reads a field, an element or the content of a variant.
+    #[inline]
+    fn part<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<T::Value> {
+        if I::HAS_TRIALS && self.trial.is_some() {
+            self.begin_trial::<T::Value>();
+        }
+        seed.deserialize(self)
+    }
+
     #[inline]
     fn fixed<V: Visitor<'de>>(&mut self, count: usize, visitor: V) -> Result<V::Value> {
-        self.nested(|decoder| visitor.visit_seq(access::TupleDecoder { decoder, left: count }))
+        self.nested::<V>(|decoder| visitor.visit_seq(TupleDecoder { decoder, left: count }))
     }
+}
+
+#[inline]
+fn text(bytes: &[u8]) -> Result<&str> {
+    std::str::from_utf8(bytes).map_err(|_| DecodeError::BadText)
 }
 
 /// Returns true for serde's own visitor of `Vec<u8>`. Any other must see each element, since it may check
@@ -249,7 +290,7 @@ macro_rules! self_describing {
     )*};
 }
 
-impl<'de> de::Deserializer<'de> for &mut BoundedDecoder<'de> {
+impl<'de, I: Input<'de>> de::Deserializer<'de> for &mut BoundedDecoder<I> {
     type Error = DecodeError;
 
     #[inline]
@@ -275,8 +316,16 @@ impl<'de> de::Deserializer<'de> for &mut BoundedDecoder<'de> {
         deserialize_u128 visit_u128 |decoder| decoder.varint_u128()?;
         deserialize_f32 visit_f32 |decoder| f32::from_le_bytes(decoder.array()?);
         deserialize_f64 visit_f64 |decoder| f64::from_le_bytes(decoder.array()?);
-        deserialize_str visit_borrowed_str |decoder| decoder.text()?;
-        deserialize_string visit_borrowed_str |decoder| decoder.text()?;
+    }
+
+    #[inline]
+    fn deserialize_str<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        self.visit_text(visitor)
+    }
+
+    #[inline]
+    fn deserialize_string<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
+        self.visit_text(visitor)
     }
 
     #[inline]
@@ -300,7 +349,9 @@ impl<'de> de::Deserializer<'de> for &mut BoundedDecoder<'de> {
 
     #[inline]
     fn deserialize_char<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
-        let mut characters = self.text()?.chars();
+        let len = self.length()?;
+        let bytes = self.input.take(len)?;
+        let mut characters = text(bytes.as_slice())?.chars();
         match (characters.next(), characters.next()) {
             (Some(character), None) => visitor.visit_char(character),
             _ => Err(DecodeError::BadText),
@@ -311,7 +362,7 @@ impl<'de> de::Deserializer<'de> for &mut BoundedDecoder<'de> {
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         match self.byte()? {
             0 => visitor.visit_none(),
-            1 => self.nested(|decoder| visitor.visit_some(decoder)),
+            1 => self.nested::<V>(|decoder| visitor.visit_some(decoder)),
             _ => Err(DecodeError::BadOption),
         }
     }
@@ -336,22 +387,28 @@ impl<'de> de::Deserializer<'de> for &mut BoundedDecoder<'de> {
         _name: &'static str,
         visitor: V,
     ) -> Result<V::Value> {
-        self.nested(|decoder| visitor.visit_newtype_struct(decoder))
+        self.nested::<V>(|decoder| {
+            if I::HAS_TRIALS && decoder.trial.is_some() {
+                // A derived visitor also takes this form, which names the type of the content.
+                return visitor.visit_seq(TupleDecoder { decoder, left: 1 });
+            }
+            visitor.visit_newtype_struct(decoder)
+        })
     }
 
     #[inline]
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         let count = self.element_count()?;
         if is_byte_vec_visitor::<V>() && count <= self.input.len() {
-            return self.nested(|decoder| decoder.byte_vec(count, visitor));
+            return self.nested::<V>(|decoder| decoder.byte_vec(count, visitor));
         }
-        self.nested(|decoder| visitor.visit_seq(SequenceDecoder::new(decoder, count)))
+        self.nested::<V>(|decoder| visitor.visit_seq(SequenceDecoder::new(decoder, count)))
     }
 
     #[inline]
     fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value> {
         let count = self.element_count()?;
-        self.nested(|decoder| visitor.visit_map(SequenceDecoder::new(decoder, count)))
+        self.nested::<V>(|decoder| visitor.visit_map(SequenceDecoder::new(decoder, count)))
     }
 
     #[inline]
@@ -387,6 +444,6 @@ impl<'de> de::Deserializer<'de> for &mut BoundedDecoder<'de> {
         visitor: V,
     ) -> Result<V::Value> {
         let variants = variants.len();
-        self.nested(|decoder| visitor.visit_enum(EnumDecoder { decoder, variants }))
+        self.nested::<V>(|decoder| visitor.visit_enum(EnumDecoder { decoder, variants }))
     }
 }

@@ -2,12 +2,16 @@
 //! bytes, whatever the iteration order of their hash maps and sets. Keys and digests are compared across
 //! releases, so the bytes must never change.
 
+mod pieces;
+mod sorter;
+
 use std::{any::type_name, fmt::Display, slice};
 
 use bytes::{BufMut, BytesMut};
 use postcard::ser_flavors::Flavor;
 use serde::{Serialize, Serializer, ser};
 
+pub(crate) use self::pieces::{encode_in_pieces, hash_for_digest};
 use super::codec::EncodeError;
 
 /// The forms differ only in this:
@@ -27,6 +31,18 @@ enum EncodingForm {
     Canonical,
     /// For the digests of states. It is only hashed, never decoded.
     Digest,
+}
+
+impl EncodingForm {
+    /// Returns true if the parts of a sequence or map are sorted. `name` returns that of its type.
+    #[inline]
+    fn sorts(self, name: fn() -> &'static str, is_map: bool) -> bool {
+        match self {
+            Self::Plain => false,
+            Self::Canonical => is_unordered(name()),
+            Self::Digest => is_map || own_name(name()).ends_with("HashSet"),
+        }
+    }
 }
 
 /// Appends an encoded value to `buf`; on an error `buf` is as it was.
@@ -121,11 +137,7 @@ impl<'a> ValueEncoder<'a> {
             self.put(&(len.ok_or(postcard::Error::SerializeSeqLengthUnknown)? as u64))?;
         }
 
-        let is_sorted = match self.format {
-            EncodingForm::Plain => false,
-            EncodingForm::Canonical => is_unordered((self.name)()),
-            EncodingForm::Digest => is_map || own_name((self.name)()).ends_with("HashSet"),
-        };
+        let is_sorted = self.format.sorts(self.name, is_map);
         Ok(CompoundEncoder { starts: is_sorted.then(Vec::new), ..self.compound() })
     }
 
@@ -379,14 +391,17 @@ impl CompoundEncoder<'_> {
 
 /// Sorts the last parts of `out`, which begin at `starts`, by their bytes.
 fn sort_parts(out: &mut BytesMut, starts: &[usize]) {
-    let [first, later @ ..] = starts else { return };
-    let ends = later.iter().copied().chain([out.len()]);
-    let mut parts: Vec<&[u8]> =
-        starts.iter().zip(ends).map(|(start, end)| &out[*start..end]).collect();
-    parts.sort_unstable();
-
-    let sorted = parts.concat();
+    let Some(first) = starts.first() else { return };
+    let sorted = sorted_parts(out, starts).concat();
     out[*first..].copy_from_slice(&sorted);
+}
+
+fn sorted_parts<'a>(bytes: &'a [u8], starts: &[usize]) -> Vec<&'a [u8]> {
+    let ends = starts.iter().skip(1).copied().chain([bytes.len()]);
+    let mut parts: Vec<&[u8]> =
+        starts.iter().zip(ends).map(|(start, end)| &bytes[*start..end]).collect();
+    parts.sort_unstable();
+    parts
 }
 
 macro_rules! of_parts {

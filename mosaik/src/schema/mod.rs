@@ -33,14 +33,16 @@ pub(crate) mod varint;
 mod tests;
 
 pub use codec::{EncodeError, decode, encode};
-pub(crate) use codec::{at_most, decode_prefix, or_default, take};
+pub(crate) use codec::{at_most, decode_prefix, or_default, read, take};
 pub use datum::{Datum, Payload};
 pub use decode::DecodeError;
 pub use difference::Difference;
 pub(crate) use dynamic::ValueBudget;
 pub use dynamic::{DynamicValue, ShapeError};
 pub use encode::encode_into;
-pub(crate) use encode::{encode_canonical_into, encode_for_digest};
+pub(crate) use encode::{
+    encode_canonical_into, encode_for_digest, encode_in_pieces, hash_for_digest,
+};
 pub use encoded::Encoded;
 pub use identity::Identity;
 pub use reflect::schema_of;

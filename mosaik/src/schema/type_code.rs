@@ -46,7 +46,7 @@ type ValueSink<'a> = &'a mut dyn FnMut(&dyn ErasedValue);
 pub(super) struct TypeCode {
     pub(super) id: TypeId,
     pub(super) sample: fn(Tracer<'_>, ValueSink<'_>) -> Result<(), TraceError>,
-    read: fn(&mut BoundedDecoder<'_>, ValueSink<'_>) -> Result<(), DecodeError>,
+    read: fn(&mut BoundedDecoder<&[u8]>, ValueSink<'_>) -> Result<(), DecodeError>,
 }
 
 impl TypeCode {
@@ -82,7 +82,10 @@ fn sample<T: Sent>(tracer: Tracer<'_>, sink: ValueSink<'_>) -> Result<(), TraceE
     Ok(())
 }
 
-fn read<T: Sent>(decoder: &mut BoundedDecoder<'_>, sink: ValueSink<'_>) -> Result<(), DecodeError> {
+fn read<T: Sent>(
+    decoder: &mut BoundedDecoder<&[u8]>,
+    sink: ValueSink<'_>,
+) -> Result<(), DecodeError> {
     sink(&T::deserialize(decoder)?);
     Ok(())
 }

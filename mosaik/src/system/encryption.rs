@@ -119,36 +119,27 @@ impl Cipher {
         std::array::from_fn(|at| hash.as_bytes()[at])
     }
 
-    /// Returns the encrypted parts, each with its tag. The first begins with the nonce.
-    pub(crate) fn encrypt_parts<'a>(
-        &self,
-        context: &'a [u8],
-        plain: &'a Rope,
-    ) -> impl Iterator<Item = Vec<u8>> + use<'a> {
+    /// Begins an encryption.
+    pub(crate) fn encryptor(&self, context: &[u8]) -> Encryptor {
         let nonce: [u8; NONCE_BYTES] = self.nonces.bytes();
         let stream = StreamBE32::from_aead(self.aead.clone(), &nonce.into());
-        let count = plain.len().div_ceil(PART_BYTES).max(1);
-
-        (0..count).map(move |index| {
-            let range = index * PART_BYTES..plain.len().min((index + 1) * PART_BYTES);
-            let mut part = Vec::with_capacity(NONCE_BYTES + range.len() + TAG_BYTES + 1);
-            plain.copy_range(range, &mut part);
-
-            let position = u32::try_from(index).expect("nothing in memory has 2^32 parts");
-            let encrypted =
-                stream.encrypt_in_place(position, index + 1 == count, context, &mut part);
-            encrypted.expect("a part is within the cipher's limit");
-            if index == 0 {
-                part.splice(..0, nonce);
-            }
-            part
-        })
+        Encryptor { stream, context: context.to_vec(), nonce, position: 0 }
     }
 
     pub(crate) fn encrypt(&self, context: &[u8], plain: &Rope) -> Vec<u8> {
-        let mut parts = self.encrypt_parts(context, plain);
-        let mut bytes = parts.next().unwrap_or_default();
-        parts.for_each(|part| bytes.extend(part));
+        let mut encryptor = self.encryptor(context);
+        let mut encrypt = |start: usize| {
+            let end = plain.len().min(start + PART_BYTES);
+            let mut part = Vec::with_capacity(encrypted_size(end - start) + 1);
+            plain.copy_range(start..end, &mut part);
+            encryptor.encrypt(&mut part, end == plain.len());
+            part
+        };
+
+        let mut bytes = encrypt(0);
+        for start in (PART_BYTES..plain.len()).step_by(PART_BYTES) {
+            bytes.extend(encrypt(start));
+        }
         bytes
     }
 
@@ -195,6 +186,32 @@ impl Cipher {
         let is_possible = last > TAG_BYTES || body == TAG_BYTES;
         let stream = StreamBE32::from_aead(self.aead.clone(), &(*nonce).into());
         is_possible.then_some(Decryption { stream, context, size, parts })
+    }
+}
+
+/// Returns the size of the encryption of this many bytes.
+pub(crate) fn encrypted_size(plain: usize) -> usize {
+    NONCE_BYTES + plain + plain.div_ceil(PART_BYTES).max(1) * TAG_BYTES
+}
+
+/// Encrypts the parts of one content, in their order.
+pub(crate) struct Encryptor {
+    stream: StreamBE32<XChaCha20Poly1305>,
+    pub(crate) context: Vec<u8>,
+    pub(crate) nonce: [u8; NONCE_BYTES],
+    position: u32,
+}
+
+impl Encryptor {
+    /// Encrypts a part in place, and adds its tag. The first also gets the nonce. All but the last must have
+    /// [`PART_BYTES`].
+    pub(crate) fn encrypt(&mut self, part: &mut Vec<u8>, is_last: bool) {
+        let encrypted = self.stream.encrypt_in_place(self.position, is_last, &self.context, part);
+        encrypted.expect("a part is within the cipher's limit");
+        if self.position == 0 {
+            part.splice(..0, self.nonce);
+        }
+        self.position = self.position.checked_add(1).expect("no state has 2^32 parts");
     }
 }
 
@@ -265,6 +282,7 @@ mod tests {
             let plain = Bytes::from(vec![7; size]);
             let mut bytes = cipher.encrypt(b"here", &plain.clone().into());
             assert_eq!(cipher.decrypt(b"here", &bytes).unwrap(), plain);
+            assert_eq!(bytes.len(), encrypted_size(size));
             assert_ne!(cipher.encrypt(b"here", &plain.into()), bytes, "a nonce was used twice");
             assert_eq!(
                 (cipher.decrypt(b"there", &bytes), other.decrypt(b"here", &bytes)),

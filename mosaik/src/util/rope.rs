@@ -9,7 +9,7 @@ use super::hasher::{BackgroundHasher, HASHED_AT_ONCE};
 /// A copy is cheap.
 #[derive(Clone, Default, derive_more::Debug)]
 #[debug("Rope of {} bytes", self.len())]
-pub(crate) struct Rope {
+pub struct Rope {
     /// All bytes outside of the pieces.
     own: Bytes,
     pieces: Arc<Vec<SharedPiece>>,
@@ -33,9 +33,22 @@ impl Rope {
         position(&self.pieces, self.own.len())
     }
 
-    /// Returns the bytes before the first shared piece.
-    pub(crate) fn head(&self) -> Bytes {
-        self.own.slice(..self.pieces.first().map_or(self.own.len(), |first| first.own_before))
+    /// Returns all bytes, unless some are shared pieces.
+    pub(crate) fn as_contiguous(&self) -> Option<&[u8]> {
+        self.pieces.is_empty().then_some(&self.own)
+    }
+
+    /// Returns all bytes, in the parts in which they are kept.
+    pub(crate) fn parts(&self) -> impl Iterator<Item = Bytes> + '_ {
+        let mut own = self.own.clone();
+        let tail = own.split_off(self.pieces.last().map_or(0, |last| last.own_before));
+        let own_end = own.len();
+
+        let with_piece = move |piece: &SharedPiece| {
+            let before = own.split_to(piece.own_before - (own_end - own.len()));
+            [before, piece.bytes.clone()]
+        };
+        self.pieces.iter().flat_map(with_piece).chain([tail]).filter(|part| !part.is_empty())
     }
 
     /// Returns the bytes of a range, as far as there are any. It copies them unless the rope is contiguous.
@@ -151,8 +164,7 @@ mod tests {
             prop_assert_eq!(rope.slice(start..start + size), &whole[within(start)..within(start + size)]);
             prop_assert!(rope.chunks(size).eq(whole.chunks(size)));
             prop_assert_eq!(blake3::hash(&whole), rope.hash());
-            let head = parts.into_iter().take_while(|(is_shared, _)| !is_shared);
-            prop_assert_eq!(rope.head(), head.flat_map(|(_, part)| part).collect::<Vec<_>>());
+            prop_assert_eq!(rope.parts().flatten().collect::<Vec<_>>(), whole);
         }
     }
 }

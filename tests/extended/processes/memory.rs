@@ -1,4 +1,6 @@
-//! Memory use after many commands.
+//! Memory use after many commands, and with a large state.
+
+use std::process::{Command, Stdio};
 
 use mosaik_tests::{NodeProcess, private_dir, unique_name};
 
@@ -37,4 +39,34 @@ fn assert_flat(directory: &[&str]) {
     // Three times as many commands; a log that is not purged would take 100 bytes for each, times
     // three members.
     assert!(late < early + early / 10 + (4 << 20), "{sizes:?}");
+}
+
+/// The peak is that of the heap, which the allocator does not change. A copy of the rows would add 1 to it.
+#[test]
+#[ignore = "long"]
+fn member_on_disk_holds_no_copy_of_its_state() {
+    for kind in ["state", "map"] {
+        let folder = private_dir().unwrap();
+        let directory = folder.path().join("node");
+        let first = [("fill", 1.6), ("backup", 1.6), ("copy", 2.9)];
+        for steps in [&first[..], &[("load", 1.6)], &[("restore", 1.6)]] {
+            if steps[0].0 == "restore" {
+                std::fs::remove_dir_all(&directory).unwrap();
+            }
+            let output = Command::new(env!("CARGO_BIN_EXE_memory-node"))
+                .args([kind, "200"])
+                .arg(&directory)
+                .args(steps.iter().map(|(step, _)| step))
+                .stderr(Stdio::inherit())
+                .output()
+                .unwrap();
+            let lines = String::from_utf8(output.stdout).unwrap();
+            assert!(output.status.success() && lines.lines().count() == steps.len(), "{lines}");
+
+            for (line, (_, limit)) in lines.lines().zip(steps) {
+                let peak: f64 = line.split(' ').nth(2).unwrap().parse().unwrap();
+                assert!(peak < *limit, "{kind}: {lines}");
+            }
+        }
+    }
 }

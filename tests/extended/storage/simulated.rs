@@ -136,3 +136,37 @@ async fn last_copy_is_not_founded_anew_after_damage_or_restarts(mut nodes: [Netw
     let builder = nodes[0].groups().with_key(mosaik::GroupKey::from_secret("another"));
     assert_eq!(count(&builder.with_state_machine(Counter::default()).join(), 1).await, 1);
 }
+
+#[mosaik::group_state("storage.archive", quorum = 1, storage = "disk")]
+#[derive(Clone, Default)]
+struct Archive {
+    rows: mosaik::imbl::Vector<String>,
+}
+
+#[mosaik::group_state]
+impl Archive {
+    pub fn append(&mut self, row: String) {
+        self.rows.push_back(row);
+    }
+}
+
+#[mosaik::network_test(sim, disk)]
+async fn backup_needs_no_free_space_and_ends_on_a_hung_disk(nodes: [Network; 1]) {
+    let archive = Archive::join(&nodes[0], key());
+    within(secs(20), "the group", archive.when().online()).await;
+    for row in 0..10 {
+        archive.append(row.to_string().repeat(1000)).await.unwrap();
+    }
+    let mut through_file = Vec::new();
+    archive.backup(&mut through_file).await.unwrap();
+
+    // The log is idle by then, so the member stays online on a full disk.
+    sleep(secs(30)).await;
+    nodes.set_disk(0, DiskCondition::Full);
+    let mut in_memory = Vec::new();
+    archive.backup(&mut in_memory).await.unwrap();
+    assert!(in_memory == through_file && in_memory.len() > 10_000);
+
+    nodes.set_disk(0, DiskCondition::Hung);
+    within(secs(30), "a refusal", archive.backup(Vec::new())).await.unwrap_err();
+}

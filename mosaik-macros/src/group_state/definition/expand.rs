@@ -102,6 +102,19 @@ fn state_impl(model: &Model, generics: &Generics) -> TokenStream {
                 #private::groups::decode_state(bytes)
             }
 
+            fn __snapshot_into(
+                &self,
+                #state: &mut #private::groups::SnapshotWriter<'_>,
+            ) -> #private::core::result::Result<(), #private::EncodeError> {
+                #private::groups::SnapshotWriter::encode(#state, self)
+            }
+
+            fn __restore_from(
+                #state: &mut #private::groups::SnapshotReader<'_>,
+            ) -> #private::core::result::Result<Self, #private::DecodeError> {
+                #private::groups::SnapshotReader::decode(#state)
+            }
+
             fn digest(
                 &self,
             ) -> #private::core::result::Result<#private::Digest, #private::EncodeError> {

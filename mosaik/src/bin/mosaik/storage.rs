@@ -7,6 +7,7 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
+use futures::TryStreamExt;
 use mosaik::{
     network::StorageKey,
     primitives::ShortFmtExt,
@@ -145,11 +146,11 @@ fn row(group: &StoredGroup) -> Vec<Styled> {
 }
 
 async fn save(group: &StoredGroup, path: &Path, out: &Output) -> anyhow::Result<()> {
-    let parts = group.backup().await?;
+    let mut parts = group.backup()?.parts;
 
     let cannot_write = || format!("cannot write {}", path.display());
     let mut partial = PartialFile::create(path).await.with_context(cannot_write)?;
-    for part in parts {
+    while let Some(part) = parts.try_next().await? {
         partial.file.write_all(&part).await.with_context(cannot_write)?;
     }
     partial.file.flush().await.with_context(cannot_write)?;

@@ -93,7 +93,7 @@ fn step<K: CollectionKind>(state: &mut K::State, command: &[u8]) -> bool {
 
 /// Checks that a state restored from a snapshot equals the original and expires the same entries.
 fn compare<K: CommandSamples>(mut state: K::State) {
-    let mut copy = K::decode(&encoded::<K>(&state)).expect("it was encoded");
+    let mut copy = K::decode((&encoded::<K>(&state)).into()).expect("it was encoded");
     K::end(&mut state, &ExpiryTrigger::Until(u64::MAX - 1), &mut |_| {});
     K::end(&mut copy, &ExpiryTrigger::Until(u64::MAX - 1), &mut |_| {});
     assert_eq!(encoded::<K>(&copy), encoded::<K>(&state), "both end the same entries");
@@ -111,7 +111,7 @@ fn take_command<K: CommandSamples>(bytes: &[u8]) -> bool {
 }
 
 fn take_state<K: CommandSamples>(bytes: &[u8]) -> bool {
-    let Ok(state) = K::decode(bytes) else { return false };
+    let Ok(state) = K::decode(bytes.into()) else { return false };
     compare::<K>(state);
     true
 }

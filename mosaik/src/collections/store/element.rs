@@ -49,7 +49,7 @@ impl<T> Element<T> {
     /// Appends the original encoding, with its length in front.
     pub(crate) fn put_framed(&self, out: &mut dyn StateWriter) {
         put_number(out.buffer(), self.encoded.len() as u64);
-        out.put_stored(&self.encoded, 0);
+        self.encoded.put(out, 0);
     }
 
     /// Returns the encoded length, including the length prefix.

@@ -10,6 +10,7 @@ use std::{
 use bytes::BytesMut;
 
 use super::{
+    StateWriter,
     change_buffer::ChangeBuffer,
     expiry::{ExpiryIndex, ExpiryTrigger, Owner},
     field_formats::{FieldFormats, FieldFormatsScope},
@@ -20,7 +21,6 @@ use super::{
     },
     refusal::WriteRefusal,
     rows::RowSink,
-    state_writer::StateWriter,
 };
 use crate::{
     collections::types::wire::{CommandReader, Malformed},
@@ -28,6 +28,7 @@ use crate::{
     id::PeerId,
     schema::DecodeError,
     system::panics::panic_text,
+    util::blob::BlobSlice,
 };
 
 /// A field's state, of whatever kind.
@@ -212,7 +213,7 @@ pub(super) trait WorkingField: Send + Sync {
     fn emit_changes(&mut self);
 
     /// Returns a new field with the decoded state. Emits no changes.
-    fn decode(&self, bytes: &[u8]) -> Result<Box<dyn WorkingField>, DecodeError>;
+    fn decode(&self, bytes: BlobSlice<'_>) -> Result<Box<dyn WorkingField>, DecodeError>;
 
     /// Returns `None` while the values are stored, read and compared in one format.
     fn formats(&self) -> Option<&FieldFormats>;
@@ -495,7 +496,7 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
         }
     }
 
-    fn decode(&self, bytes: &[u8]) -> Result<Box<dyn WorkingField>, DecodeError> {
+    fn decode(&self, bytes: BlobSlice<'_>) -> Result<Box<dyn WorkingField>, DecodeError> {
         let _formats = enter_formats(self.formats.as_ref());
         let state = K::decode(bytes)?;
         Ok(Box::new(Self::with_state(state, self.buffer.clone(), self.formats.clone())))

@@ -73,7 +73,7 @@ impl Member {
 
     /// Restores a snapshot. Returns false if it is invalid.
     pub(super) fn restore(&mut self, state: &[u8], applied: Index) -> bool {
-        self.machine.restore(state, applied).is_ok()
+        self.machine.restore(state.into(), applied).is_ok()
     }
 
     /// Applies the calls of one log entry, and returns the index, response and note of each.

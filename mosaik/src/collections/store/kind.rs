@@ -9,17 +9,17 @@ use std::{
 use bytes::{Bytes, BytesMut};
 
 use super::{
-    KindEncoding,
+    KindEncoding, StateWriter,
     expiry::{ExpiryIndex, ExpiryTrigger, Owner},
     jobs::WorkCounts,
     rows::{Columns, RowChange, RowInput, RowSink},
-    state_writer::StateWriter,
 };
 use crate::{
     collections::types::wire::{CommandReader, Malformed},
     groups::{Keep, MemberState, member::content::RowCommand, services::clients::ClientAccess},
     id::PeerId,
     schema::{DecodeError, Schema},
+    util::blob::BlobSlice,
 };
 
 /// A kind of collection with its element types.
@@ -145,7 +145,7 @@ pub trait CollectionKind: Sized + 'static {
     fn encode(state: &Self::State, out: &mut dyn StateWriter);
 
     /// Reads a state from all of these bytes.
-    fn decode(bytes: &[u8]) -> Result<Self::State, DecodeError>;
+    fn decode(bytes: BlobSlice<'_>) -> Result<Self::State, DecodeError>;
 
     /// Returns true if listeners receive this event.
     fn is_emitted(_: &Self::Event) -> bool {

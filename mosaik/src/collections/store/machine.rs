@@ -14,13 +14,10 @@ use super::{
     replay::Execution,
     root::{PublishedStore, Root},
     spec::FieldKind,
-    state_writer::{StateWriter, in_batches},
     stored_format::StoredFormat,
     transaction,
     translator::StoreTranslator,
-    wire::{
-        ADOPT, EXPIRE, GONE, OF_SUBSCRIBER, RELEASE, RENEW, TRANSACTION, adoption, take_field_state,
-    },
+    wire::{ADOPT, EXPIRE, GONE, OF_SUBSCRIBER, RELEASE, RENEW, TRANSACTION, adoption},
 };
 use crate::{
     collections::types::{
@@ -38,7 +35,11 @@ use crate::{
         sealed::{self, ZoneLabel},
     },
     system::{panics::guarded, tasks::Tasks},
-    util::{hasher::BackgroundHasher, rope::RopeBuilder},
+    util::{
+        blob::BlobSlice,
+        hasher::BackgroundHasher,
+        state_writer::{StateWriter, in_batches},
+    },
 };
 
 /// The most overwrites that are logged between two publications of the state.
@@ -231,7 +232,7 @@ impl StoreMachine {
     }
 
     /// Replaces the fields with those of a snapshot. An error changes nothing.
-    fn decode(&mut self, format: StoredFormat, bytes: &[u8]) -> Result<(), DecodeError> {
+    fn decode(&mut self, format: StoredFormat, bytes: BlobSlice<'_>) -> Result<(), DecodeError> {
         let mut fields = self.empty_fields(&format);
         let decode = || decode_fields(format.stored(&mut fields), bytes);
         guarded(|| sealed::within(self.zone, decode))
@@ -328,7 +329,7 @@ impl ErasedMachine for StoreMachine {
         Box::new(root.partial.as_ref().map_or(&root, |view| &view.stored).clone())
     }
 
-    fn restore(&mut self, bytes: &[u8], version: Index) -> Result<(), DecodeError> {
+    fn restore(&mut self, bytes: BlobSlice<'_>, version: Index) -> Result<(), DecodeError> {
         self.decode(self.format.clone(), bytes)?;
         self.begin(version);
         Ok(())
@@ -337,7 +338,7 @@ impl ErasedMachine for StoreMachine {
     fn load(
         &mut self,
         binding: &FormatBinding,
-        bytes: &[u8],
+        bytes: BlobSlice<'_>,
         version: Index,
         is_same: bool,
     ) -> Result<(), DecodeError> {
@@ -419,10 +420,13 @@ fn encode_fields(root: &Root, out: &mut dyn StateWriter) {
 /// Replaces each field with its state in these bytes, which [`encode_fields`] has written.
 fn decode_fields(
     fields: &mut [Box<dyn WorkingField>],
-    mut bytes: &[u8],
+    mut bytes: BlobSlice<'_>,
 ) -> Result<(), DecodeError> {
     for field in fields {
-        *field = field.decode(take_field_state(&mut bytes)?)?;
+        let split = bytes.split_section().map_err(DecodeError::of_io)?;
+        let (state, rest) = split.ok_or(DecodeError::UnexpectedEnd)?;
+        *field = field.decode(state)?;
+        bytes = rest;
     }
     if bytes.is_empty() { Ok(()) } else { Err(DecodeError::custom("bytes are left")) }
 }
@@ -434,7 +438,7 @@ impl FrozenMachine for Arc<Root> {
         Ok(out.freeze())
     }
 
-    fn encode_into(&self, out: &mut RopeBuilder) -> Result<(), EncodeError> {
+    fn encode_into(&self, out: &mut dyn StateWriter) -> Result<(), EncodeError> {
         guarded(|| encode_fields(self, out)).map_err(|_| EncodeError::Refused)
     }
 
@@ -491,7 +495,7 @@ mod tests {
             let encoded = root.encode().unwrap();
             assert_eq!(encoded.len() > 500_000, count == 500);
             assert_eq!(root.digest().unwrap(), Digest::hash(&encoded));
-            let mut builder = RopeBuilder::default();
+            let mut builder = crate::util::rope::RopeBuilder::default();
             root.encode_into(&mut builder).unwrap();
             assert!(builder.buffer().len() <= 16 + 20 * count as usize, "the values are shared");
             assert_eq!(builder.finish().to_bytes(), encoded);

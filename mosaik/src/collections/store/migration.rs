@@ -112,7 +112,7 @@ impl StoreMigration {
         zone: Option<&'static ZoneLabel>,
     ) -> Result<Bytes, String> {
         let (mut machine, published) = self.machine(zone);
-        machine.restore(state, Index::zero()).map_err(|error| error.to_string())?;
+        machine.restore(state.into(), Index::zero()).map_err(|error| error.to_string())?;
 
         let MigratedFields(fields) = sealed::within(zone, || (self.convert)(published.root()));
         let root = Arc::new(Root::new(Index::zero(), fields.into()));

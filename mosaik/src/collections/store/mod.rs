@@ -47,7 +47,6 @@ mod replay;
 mod root;
 mod rows;
 mod spec;
-mod state_writer;
 mod stored_format;
 pub(crate) mod stored_value;
 mod transacting;
@@ -74,7 +73,6 @@ pub(crate) use self::{
     root::{PublishedStore, Root},
     rows::{Columns, NO_ENTRY, RowInput, RowSink, cell, row_command, row_removal},
     spec::{FieldKind, FieldSpec},
-    state_writer::StateWriter,
     transaction::encode_conditional,
     tx::FieldTx,
     wire::{OF_SUBSCRIBER, RELEASE, RENEW},
@@ -91,3 +89,4 @@ pub use self::{
     transacting::Transaction,
     tx::{Abort, TxCore, TxError},
 };
+pub(super) use crate::util::state_writer::StateWriter;

@@ -21,7 +21,6 @@ use super::{
     kind::{KeyWrite, OwnedEntry},
     member::Store,
     root::{PublishedStore, Root},
-    state_writer::{StateWriter, in_batches},
     transaction::take_step,
     wire::{TRANSACTION, adoption},
 };
@@ -31,6 +30,7 @@ use crate::{
         CallOutcome, EncodedCall, GroupEvent, Kind, MemberState, commands::reads::catch_up,
         member::caller::StartedCall,
     },
+    util::state_writer::{StateWriter, in_batches},
     util::sync::Mutex,
 };
 

@@ -12,11 +12,12 @@ use crate::{
         types::{
             slot::Keyed,
             value::{Key, Value},
-            wire::{CommandReader, Malformed, number_len, put_bytes, put_number},
+            wire::{CommandReader, Malformed, StateReader, number_len, put_bytes, put_number},
         },
     },
     id::PeerId,
     schema::DecodeError,
+    util::blob::BlobSlice,
 };
 
 impl<K: Key, V: Value> EntryTable<K, V> {
@@ -58,7 +59,7 @@ impl<K: Key, V: Value> EntryTable<K, V> {
             let out = writer.buffer();
             put_bytes(out, entry.key_bytes());
             put_number(out, entry.value_bytes().len() as u64);
-            writer.put_stored(&entry.encoded, entry.key_len as usize);
+            entry.encoded.put(writer, entry.key_len as usize);
 
             let out = writer.buffer();
             match entry.expiry() {
@@ -77,12 +78,12 @@ impl<K: Key, V: Value> EntryTable<K, V> {
         }
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+    pub(crate) fn decode(bytes: BlobSlice<'_>) -> Result<Self, DecodeError> {
         let refused = |Malformed| -> DecodeError { serde::de::Error::custom("no entries") };
         let mut table = Self::default();
-        let mut input = CommandReader(bytes);
+        let mut input = StateReader::new(bytes);
         while !input.is_empty() {
-            table.put(take_entry(&mut input).map_err(refused)?, &mut |_| {});
+            table.put(input.take(take_entry).map_err(refused)?, &mut |_| {});
         }
         Ok(table)
     }

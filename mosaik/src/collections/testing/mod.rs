@@ -10,6 +10,7 @@ use super::{
     store::{CollectionKind, CommandContext, CommandOrigin},
     types::wire::{CommandReader, Malformed},
 };
+use crate::util::blob::tests::in_parts;
 
 pub(super) use self::{
     expiry::{EntryLifetime, ExpiryModel, trigger},
@@ -50,7 +51,7 @@ pub(super) fn encoded<K: CollectionKind>(state: &K::State) -> BytesMut {
 
 /// Returns a copy of the state, restored from its snapshot.
 pub(super) fn copied<K: CollectionKind>(state: &K::State) -> K::State {
-    let copy = K::decode(&encoded::<K>(state)).expect("it was encoded");
+    let copy = K::decode((&in_parts(&encoded::<K>(state), 7)).into()).expect("it was encoded");
     assert_eq!(encoded::<K>(&copy), encoded::<K>(state));
     copy
 }

@@ -15,6 +15,7 @@ use crate::{
         types::wire::{CommandReader, Malformed},
     },
     schema,
+    util::blob::tests::in_parts,
 };
 
 /// The state of one member.
@@ -55,7 +56,7 @@ impl<K: ChangeSource> CollectionReplica<K> {
 
     /// Returns a replica restored from this one's snapshot.
     pub(in crate::collections) fn restored(&self) -> Self {
-        let state = K::decode(&self.encoded()).unwrap();
+        let state = K::decode((&in_parts(&self.encoded(), 7)).into()).unwrap();
         Self { redone: state.clone(), state, index: self.index }
     }
 

@@ -5,6 +5,8 @@ use std::{hash::Hasher, ops::Deref};
 use bytes::Bytes;
 use siphasher::sip::SipHasher13;
 
+use crate::util::state_writer::StateWriter;
+
 /// The longest encoding that needs no allocation.
 const INLINE_BYTES: usize = 23;
 
@@ -27,6 +29,14 @@ impl StoredEncoding {
         bytes[..first.len()].copy_from_slice(first);
         bytes[first.len()..len].copy_from_slice(second);
         Self::Inline(len as u8, bytes)
+    }
+
+    /// Appends the encoding without its first `skipped` bytes.
+    pub(crate) fn put(&self, out: &mut dyn StateWriter, skipped: usize) {
+        match self {
+            Self::Shared(bytes) => out.put_shared(bytes, skipped),
+            Self::Inline(..) => out.buffer().extend_from_slice(&self[skipped..]),
+        }
     }
 }
 

@@ -5,7 +5,10 @@ use bytes::{BufMut, BytesMut};
 use serde::Serialize;
 
 pub(crate) use crate::schema::varint::{len as number_len, put as put_number};
-use crate::schema::{self, EncodeError, varint};
+use crate::{
+    schema::{self, EncodeError, varint},
+    util::blob::{BlobReader, BlobSlice},
+};
 
 /// The bytes are not a valid command.
 #[doc(hidden)]
@@ -119,6 +122,32 @@ impl<'a> CommandReader<'a> {
     /// Fails if any bytes remain.
     pub(crate) fn finish(self) -> Result<(), Malformed> {
         if self.0.is_empty() { Ok(()) } else { Err(Malformed) }
+    }
+}
+
+/// A reader over the state of a field, which may be in a file.
+pub(crate) struct StateReader<'a>(BlobReader<'a>);
+
+impl<'a> StateReader<'a> {
+    pub(crate) fn new(state: BlobSlice<'a>) -> Self {
+        Self(BlobReader::new(state))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Reads the next item. If `take` fails, it runs again with more bytes, and so must have changed nothing.
+    /// A file that cannot be read is reported by its store.
+    pub(crate) fn take<T>(
+        &mut self,
+        mut take: impl FnMut(&mut CommandReader<'_>) -> Result<T, Malformed>,
+    ) -> Result<T, Malformed> {
+        let taken = self.0.parse(|bytes| {
+            let mut input = CommandReader(bytes);
+            take(&mut input).map(|item| (item, input.0))
+        });
+        taken.unwrap_or(Err(Malformed))
     }
 }
 

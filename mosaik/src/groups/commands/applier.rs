@@ -13,7 +13,9 @@ use super::{
 use crate::{
     groups::{
         Access,
-        consensus::raft::{MembershipConfig, ReplicatedState, SnapshotSource, StateError},
+        consensus::raft::{
+            MembershipConfig, ReplicatedState, RestoreCheck, SnapshotSource, StateError,
+        },
         health::event::GroupEvent,
         member::{
             results::ResultsState,
@@ -36,7 +38,10 @@ use crate::{
     },
     id::{Digest, PeerId},
     system::random::Random,
-    util::rope::Rope,
+    util::{
+        blob::{Blob, BlobSlice, PartSource},
+        state_writer::StateWriter,
+    },
 };
 
 /// The state of the incarnation according to the applied log.
@@ -512,7 +517,7 @@ impl ReplicatedState for ReplicaApplier {
             None => self.replica.apply(term, payload, &mut self.out),
         };
 
-        self.savepoints.on_applied(started.elapsed());
+        self.savepoints.on_applied(started.elapsed(), payload.0.len());
         if matches!(step, Step::Rebuild(_)) && payload.is_timer() {
             self.core.counts().count_timer_panic();
         }
@@ -522,6 +527,10 @@ impl ReplicatedState for ReplicaApplier {
             self.publish_sessions();
         }
         step
+    }
+
+    fn evict_backup_part(&mut self, item: &LogPayload, stored: Arc<dyn PartSource>) {
+        self.replica.evict_backup_part(item, stored);
     }
 
     fn publish(&mut self) {
@@ -541,7 +550,7 @@ impl ReplicatedState for ReplicaApplier {
         Box::new(ReplicaSnapshotEncoder { replica: self.replica.freeze(), core: self.core.clone() })
     }
 
-    fn restore(&mut self, bytes: &[u8]) -> Result<(), StateError> {
+    fn restore(&mut self, bytes: BlobSlice<'_>) -> Result<(), StateError> {
         self.core.counts().snapshot_begun();
         let knew_start = self.replica.start_digest().is_some();
         let restored = self.replica.restore(bytes, &mut self.out);
@@ -570,7 +579,7 @@ impl ReplicatedState for ReplicaApplier {
     fn rebuild(
         &mut self,
         panicked: MachinePanic,
-        snapshot: Option<&[u8]>,
+        snapshot: Option<BlobSlice<'_>>,
         entries: &[(Term, LogPayload)],
     ) -> Result<(), StateError> {
         self.log_sharing();
@@ -664,41 +673,45 @@ struct ReplicaSnapshotEncoder {
 }
 
 impl SnapshotSource for ReplicaSnapshotEncoder {
-    fn encode(self: Box<Self>) -> Result<Rope, StateError> {
-        let Self { replica, core } = *self;
-        let (snapshot, bytes) =
-            replica.encode_measured().map_err(|error| StateError(error.to_string()))?;
-        core.monitors().size.set_bytes(core.config(), bytes as u64);
-        Ok(snapshot)
+    fn encode(self: Box<Self>, out: &mut dyn StateWriter) -> Result<(), StateError> {
+        let bytes = self.replica.encode_into(out).map_err(|error| StateError(error.to_string()))?;
+        self.core.monitors().size.set_bytes(self.core.config(), bytes as u64);
+        Ok(())
     }
 
-    fn encode_restorable(self: Box<Self>) -> Result<Rope, StateError> {
+    fn restore_check(&self) -> RestoreCheck {
         let core = self.core.clone();
         let format = self.replica.format().clone();
 
-        let snapshot = self.encode().and_then(|snapshot| {
-            // A collection keeps the bytes that it has decoded.
-            if !core.config().is_collection()
-                && let Some(factory) = core.replica_factory.get()
-            {
-                check_restorable(factory, format, &snapshot)?;
-            }
-            Ok(snapshot)
-        });
+        Box::new(move |encoded| {
+            let snapshot = encoded.and_then(|snapshot| {
+                // A collection keeps the bytes that it has decoded.
+                if !core.config().is_collection()
+                    && let Some(factory) = core.replica_factory.get()
+                {
+                    check_restorable(factory, format, &snapshot)?;
+                }
+                Ok(snapshot)
+            });
 
-        core.health().set_snapshot_error(snapshot.as_ref().err().map(ToString::to_string));
-        snapshot
+            core.health().set_snapshot_error(snapshot.as_ref().err().map(ToString::to_string));
+            snapshot
+        })
     }
 }
 
-/// Restores a snapshot into a new replica, which is then dropped.
+/// Unless a trial is enough, restores a snapshot into a new replica, which is then dropped.
 fn check_restorable(
     factory: &ReplicaFactory,
     format: Arc<Format>,
-    snapshot: &Rope,
+    snapshot: &Blob,
 ) -> Result<(), StateError> {
-    let trial = state::without_hashed_keys(snapshot);
-    let error = match factory().with_base(format).restore(&trial, &mut Vec::new()) {
+    let mut replica = factory().with_base(format);
+    if replica.passes_trial(snapshot.into()) {
+        return Ok(());
+    }
+
+    let error = match replica.restore_machine(snapshot.into()) {
         Ok(()) => return Ok(()),
         Err(RestoreError::Unreadable(error)) => error,
         Err(RestoreError::Machine(error)) => error.to_string(),

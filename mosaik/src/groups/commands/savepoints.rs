@@ -7,22 +7,26 @@ const MIN_APPLY_TIME: Duration = Duration::from_millis(10);
 const CLONES: u32 = 4;
 /// A clone that may take longer gets a thread of its own.
 const QUICK_CLONE: Duration = Duration::from_millis(1);
+/// A savepoint holds the entries after it in memory. If a clone is quick, it is stale at this many bytes of them.
+const MAX_APPLIED_BYTES: usize = 4 << 20;
 
 #[derive(Debug, Default)]
 pub(super) struct SavepointSchedule {
     /// The time spent in `apply` since the last savepoint.
     apply_time: Duration,
+    applied_bytes: usize,
     /// The times of the last two clones, the latest first.
     clone_times: [Duration; 2],
 }
 
 impl SavepointSchedule {
-    pub(super) fn on_applied(&mut self, time: Duration) {
+    pub(super) fn on_applied(&mut self, time: Duration, bytes: usize) {
         self.apply_time += time;
+        self.applied_bytes = self.applied_bytes.saturating_add(bytes);
     }
 
     pub(super) fn on_saved(&mut self, time: Duration) {
-        *self = Self { apply_time: Duration::ZERO, clone_times: [time, self.clone_times[0]] };
+        *self = Self { clone_times: [time, self.clone_times[0]], ..Self::default() };
     }
 
     /// One slow clone may only have waited for a busy core.
@@ -32,6 +36,7 @@ impl SavepointSchedule {
 
     pub(super) fn is_stale(&self) -> bool {
         self.apply_time >= MIN_APPLY_TIME.max(self.clone_time() * CLONES)
+            || self.applied_bytes >= MAX_APPLIED_BYTES && self.clone_time() < QUICK_CLONE
     }
 
     /// A long command may have made the state much larger.

@@ -218,7 +218,7 @@ async fn scrub_files(
 
     let mut pauses = Backoff::new(POLL_INTERVAL / 4, RETRY_PAUSE);
     while store.has_reserve(group)
-        || store.read(&group, |_| ()).is_some() && !snapshot_covers(core, scrubbed_us)
+        || store.read(&group, |_| ()).is_some() && !snapshot_covers(core, scrubbed_us).await
     {
         // The entry begins a snapshot, unless one is under way or fails.
         if pauses.peek() == RETRY_PAUSE {
@@ -235,8 +235,8 @@ async fn scrub_files(
 }
 
 /// Returns true if the member's latest snapshot was made after this scrub.
-fn snapshot_covers(core: &MemberState, scrubbed_us: u64) -> bool {
-    let head = core.node().and_then(|node| node.snapshot_head());
-    let marks = head.and_then(|head| operator_marks(&head));
+async fn snapshot_covers(core: &MemberState, scrubbed_us: u64) -> bool {
+    let Some(node) = core.node() else { return false };
+    let marks = node.read_snapshot(operator_marks).await;
     marks.is_some_and(|marks| marks.scrubbed_us >= scrubbed_us)
 }

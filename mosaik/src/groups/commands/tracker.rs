@@ -15,7 +15,7 @@ use crate::{
             CheckpointId, MemberResults, OwnCheckpoint, Provenance, ReplicaDigest, ResultsEntry,
         },
         replica::state::{ApplyOutcome, FrozenReplica, LogPayload, Replica, Step},
-        storage::StoredLog,
+        storage::{EntryContent, StoredLog},
         types::{
             ids::MemberId,
             index::{Index, Term},
@@ -51,10 +51,13 @@ impl ResultsTracker {
         let has_stopped_in_order = stored.is_some_and(|log| log.has_stopped_in_order);
         results.update(|state| state.confirmation.has_stopped_in_order = has_stopped_in_order);
 
-        let entries = stored.map(|log| stored_items(&log.member)).unwrap_or_default();
-        let awaited = entries.iter().rev().find_map(|(_, entry)| match ResultsEntry::of(entry)? {
-            ResultsEntry::Agreed(id, digest) => Some((id, digest)),
-            _ => None,
+        let entries = stored.into_iter().flat_map(|log| stored_items(&log.member));
+        let awaited = entries.rev().find_map(|(_, content)| {
+            let EntryContent::Kept(bytes) = content else { return None };
+            match ResultsEntry::of(&LogPayload(bytes.clone()))? {
+                ResultsEntry::Agreed(id, digest) => Some((id, digest)),
+                _ => None,
+            }
         });
 
         let resumes = stored.is_some_and(|log| log.snapshot.is_some());

@@ -36,6 +36,9 @@ pub(crate) struct SnapshotLayout {
 }
 
 impl SnapshotLayout {
+    /// The length of the longest encoding: the marks, the date and the number.
+    pub(crate) const MAX_BYTES: usize = (1 + 10 + 1) + (1 + 8) + 1;
+
     pub(crate) fn put(&self, out: &mut BytesMut) {
         if let Some((scrubbed_us, is_frozen)) = self.marks {
             out.put_u8(WITH_MARKS);

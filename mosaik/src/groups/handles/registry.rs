@@ -22,7 +22,7 @@ use crate::{
     functions::Functions,
     groups::{
         Encryption, GroupCaller, LeadershipPreference, Storage,
-        commands::{backup::BackupEncryption, method_tickets::MethodTickets, scrub},
+        commands::{backup::BackupContext, method_tickets::MethodTickets, scrub},
         consensus::{
             bonds::{BondRegistry, BondRegistryParts, Mismatch},
             grid::TickGrid,
@@ -214,7 +214,9 @@ impl Registry {
         }
         if self.node.store.iter().flat_map(DiskStore::groups).any(|group| !opened.contains(&group))
         {
-            return Some("its disk holds groups that the program has not opened yet");
+            return Some(
+                "its disk holds groups that the program has not opened yet, or has opened with another key, name or secret",
+            );
         }
 
         let has_opened_nothing = opened.is_empty() && self.clients.lock().is_empty();
@@ -396,8 +398,11 @@ impl Registry {
             MemberResults::new(self.node.build.clone(), &caller, self.node.functions.clone());
         let (writer, operations) = MemberState::create(caller, health, results);
 
-        let backups = writer.member().service::<BackupEncryption>();
-        backups.0.get_or_init(|| self.node.encryption.clone());
+        let member = writer.member();
+        member.service::<std::sync::OnceLock<BackupContext>>().get_or_init(|| BackupContext {
+            encryption: self.node.encryption.clone(),
+            store: self.node.store.clone().filter(|_| member.config().storage == Storage::Disk),
+        });
         (writer, operations)
     }
 

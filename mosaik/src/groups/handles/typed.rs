@@ -25,7 +25,8 @@ pub use crate::{
         member::calls::OnceKey,
         replica::{
             machine::{
-                ApplyContext, Migration, StateMachine, decode_state, digest_state, encode_state,
+                ApplyContext, Migration, SnapshotReader, SnapshotWriter, StateMachine,
+                decode_state, digest_state, encode_state,
                 outbox::{OutboxField, OutboxType},
                 timer::{Timer, TimerDue},
             },
@@ -91,6 +92,12 @@ pub trait GroupStateStruct: Sized + 'static {
 
     /// For [`StateMachine::restore`].
     fn restore(bytes: &[u8]) -> Result<Self, DecodeError>;
+
+    /// For [`StateMachine::snapshot_into`].
+    fn __snapshot_into(&self, out: &mut SnapshotWriter<'_>) -> Result<(), EncodeError>;
+
+    /// For [`StateMachine::restore_from`].
+    fn __restore_from(input: &mut SnapshotReader<'_>) -> Result<Self, DecodeError>;
 
     /// For [`StateMachine::digest`].
     fn digest(&self) -> Result<Digest, EncodeError>;

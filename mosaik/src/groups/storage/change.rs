@@ -8,32 +8,56 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use super::history::{DiskMark, StartHistory};
+use super::{
+    content::{BatchContents, ContentReader, EntryContent, EvictableContent},
+    history::{DiskMark, StartHistory},
+};
 use crate::{
     groups::{
-        replica::format::description::MachineFormat,
-        types::ids::{IncarnationId, MemberId},
+        replica::{format::description::MachineFormat, state::LogPayload},
+        types::{
+            error::storage::StorageError,
+            ids::{IncarnationId, MemberId},
+        },
     },
     id::GroupId,
-    schema,
+    schema::{self, varint},
 };
 
 /// An upper bound on the encoded size of an entry, without its content.
 const ENTRY_OVERHEAD: u64 = 32;
 
 /// A log entry. Its kind and content are those of an append on the wire.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(PartialEq))]
+#[serde(from = "EntryFields")]
 pub(crate) struct StoredEntry {
     pub(crate) term: u64,
     pub(crate) index: u64,
     pub(crate) kind: u8,
-    pub(crate) content: Bytes,
+    pub(crate) content: EntryContent,
+}
+
+/// The term, the index, the kind and the content of an entry.
+type EntryFields = (u64, u64, u8, Bytes);
+
+impl From<EntryFields> for StoredEntry {
+    fn from((term, index, kind, content): EntryFields) -> Self {
+        let content = match kind {
+            Self::ITEM => EntryContent::of_payload(LogPayload(content)),
+            _ => EntryContent::Kept(content),
+        };
+        Self { term, index, kind, content }
+    }
 }
 
 impl StoredEntry {
+    /// The kind of an entry with a [`LogPayload`].
+    pub(crate) const ITEM: u8 = 1;
+
     pub(super) fn size(&self) -> u64 {
         ENTRY_OVERHEAD + self.content.len() as u64
     }
@@ -55,7 +79,8 @@ pub(crate) struct StoredSnapshot {
 }
 
 /// All that a member needs to resume, apart from its snapshot file.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(PartialEq))]
 pub(crate) struct StoredMember {
     pub(crate) id: MemberId,
     pub(crate) incarnation: IncarnationId,
@@ -103,7 +128,8 @@ impl StoredMember {
 }
 
 /// A change to the stored member of one group.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(PartialEq))]
 pub(crate) enum StoredChange {
     /// Replaces all earlier changes: for a new member, and to free an old segment.
     Member(Box<StoredMember>),
@@ -115,7 +141,7 @@ pub(crate) enum StoredChange {
         term: u64,
         candidate: MemberId,
     },
-    Append(Vec<StoredEntry>),
+    Append(VecDeque<StoredEntry>),
     TruncateAfter(Option<u64>),
     Commit {
         term: u64,
@@ -139,6 +165,24 @@ impl StoredChange {
             _ => 0,
         }
     }
+
+    /// Returns the entries, with which the change's encoding ends.
+    fn entries_mut(&mut self) -> Option<&mut VecDeque<StoredEntry>> {
+        match self {
+            Self::Append(entries) => Some(entries),
+            Self::Member(member) => Some(&mut member.entries),
+            _ => None,
+        }
+    }
+
+    /// Returns the long contents that the change adds to its member.
+    pub(super) fn added_contents(&self) -> impl Iterator<Item = Arc<EvictableContent>> {
+        let entries = if let Self::Append(entries) = self { Some(entries) } else { None };
+        entries.into_iter().flatten().filter_map(|entry| match &entry.content {
+            EntryContent::Evictable(content) => Some(content.clone()),
+            EntryContent::Kept(_) => None,
+        })
+    }
 }
 
 pub(super) type GroupChange = (GroupId, StoredChange);
@@ -148,15 +192,58 @@ pub(super) fn size_of_all(changes: &[GroupChange]) -> u64 {
     changes.iter().map(|(_, change)| change.size()).sum()
 }
 
-pub(super) fn decode_batch(mut batch: &[u8]) -> Option<Vec<GroupChange>> {
+/// Encodes changes, and leaves them as they were. Evicted contents are read from the disk, which blocks.
+pub(super) fn encode_batch(
+    changes: &mut [GroupChange],
+) -> Result<(BytesMut, BatchContents), StorageError> {
+    let mut batch = BytesMut::new();
+    let mut contents = BatchContents::default();
+    let mut reader = ContentReader::default();
+
+    for (group, change) in changes {
+        let entries = change.entries_mut().map(std::mem::take);
+        schema::encode_into(&(group, &*change), &mut batch).expect("a change is plain data");
+        let (Some(entries), Some(place)) = (entries, change.entries_mut()) else { continue };
+        *place = entries;
+
+        // The entries replace the empty list, one by one, so that they share the reader.
+        batch.truncate(batch.len() - 1);
+        varint::put(&mut batch, place.len() as u64);
+        for StoredEntry { term, index, kind, content } in &*place {
+            let fields: EntryFields = (*term, *index, *kind, reader.read(content)?);
+            schema::encode_into(&fields, &mut batch).expect("an entry is plain data");
+        }
+        locate_contents(place, batch.len(), &mut contents);
+    }
+    Ok((batch, contents))
+}
+
+pub(super) fn decode_batch(batch: &[u8]) -> Option<(Vec<GroupChange>, BatchContents)> {
     let mut changes = Vec::new();
-    while !batch.is_empty() {
-        let (change, rest) = schema::take(batch).ok()?;
+    let mut contents = BatchContents::default();
+    let mut rest = batch;
+    while !rest.is_empty() {
+        let mut change: GroupChange;
+        (change, rest) = schema::take(rest).ok()?;
+        if let Some(entries) = change.1.entries_mut() {
+            locate_contents(entries, batch.len() - rest.len(), &mut contents);
+        }
         changes.push(change);
-        batch = rest;
     }
     changes.shrink_to_fit();
-    Some(changes)
+    Some((changes, contents))
+}
+
+/// Adds the evictable contents of the entries whose encoding ends at this offset.
+fn locate_contents(entries: &VecDeque<StoredEntry>, mut end: usize, contents: &mut BatchContents) {
+    for StoredEntry { term, index, kind, content } in entries.iter().rev() {
+        let start = end - content.len();
+        if let EntryContent::Evictable(content) = content {
+            contents.0.push((content.clone(), start));
+        }
+        let numbers = [*term, *index, content.len() as u64];
+        end = start - size_of_val(kind) - numbers.map(varint::len).iter().sum::<usize>();
+    }
 }
 
 /// A stored member, and its share of the write-ahead log.

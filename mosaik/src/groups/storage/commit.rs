@@ -97,7 +97,7 @@ impl GroupCommit {
                 };
 
                 self = this;
-                self.garbage.delete_later(&folder.disk, &tasks, self.writer.take_garbage());
+                self.garbage.delete_later(&folder, &tasks, self.writer.take_garbage());
                 if !self.changes.is_empty() {
                     sleep(RETRY).await;
                 }
@@ -171,15 +171,15 @@ impl Garbage {
     }
 
     /// Returns the last error. It blocks.
-    pub(super) fn delete(&self, disk: &Disk) -> Result<(), StorageError> {
+    pub(super) fn delete(&self, folder: &StoreFolder) -> Result<(), StorageError> {
         let files = Vec::from_iter(self.files.lock().clone());
-        self.delete_files(disk, files)
+        self.delete_files(folder, files)
     }
 
-    fn delete_files(&self, disk: &Disk, files: Vec<PathBuf>) -> Result<(), StorageError> {
+    fn delete_files(&self, folder: &StoreFolder, files: Vec<PathBuf>) -> Result<(), StorageError> {
         let mut outcome = Ok(());
         for file in files {
-            match disk.remove(&file) {
+            match folder.remove(&file) {
                 Err(error) if !is_absent(&error) => outcome = Err(StorageError::io(&file)(error)),
                 _ => _ = self.files.lock().remove(&file),
             }
@@ -188,17 +188,22 @@ impl Garbage {
     }
 
     /// Deletes files in the background, since that is slow for large ones.
-    fn delete_later(self: &Arc<Self>, disk: &Disk, tasks: &Tasks, files: Vec<PathBuf>) {
+    pub(super) fn delete_later(
+        self: &Arc<Self>,
+        folder: &StoreFolder,
+        tasks: &Tasks,
+        files: Vec<PathBuf>,
+    ) {
         if files.is_empty() {
             return;
         }
         self.add(files.clone());
 
         let garbage = self.clone();
-        let runner = disk.clone();
-        let disk = disk.clone();
+        let runner = folder.disk.clone();
+        let folder = folder.clone();
         let spawned = tasks.clone();
-        let delete = async move { garbage.delete_files(&disk, files) };
+        let delete = async move { garbage.delete_files(&folder, files) };
         tasks.spawn("groups.disk", async move { _ = runner.run(&spawned, delete).await });
     }
 }

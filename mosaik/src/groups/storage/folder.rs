@@ -7,7 +7,9 @@ use std::{
 };
 
 use bytes::Bytes;
+use tokio::sync::watch;
 
+use super::shared_file::SharedFiles;
 use crate::{
     groups::types::{encryption::Encryption, error::storage::StorageError},
     id::GroupId,
@@ -22,11 +24,20 @@ pub(crate) struct StoreFolder {
     pub(super) disk: Disk,
     pub(super) path: Arc<Path>,
     pub(crate) encryption: Arc<Encryption>,
+    pub(super) shared: SharedFiles,
+    /// Signals each read that has found damage while the node runs.
+    pub(super) damage: watch::Sender<()>,
 }
 
 impl StoreFolder {
     pub(crate) fn new(disk: Disk, path: &Path, encryption: Encryption) -> Self {
-        Self { disk, path: path.into(), encryption: Arc::new(encryption) }
+        Self {
+            disk,
+            path: path.into(),
+            encryption: Arc::new(encryption),
+            shared: SharedFiles::default(),
+            damage: watch::Sender::default(),
+        }
     }
 
     pub(super) fn file(&self, number: u64, extension: &str) -> PathBuf {

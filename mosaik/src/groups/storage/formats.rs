@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc};
 
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -17,6 +16,7 @@ use crate::{
     },
     id::{Digest, GroupId},
     schema,
+    util::blob::Blob,
 };
 
 pub(super) const FORMAT: &str = "format";
@@ -103,9 +103,9 @@ impl DiskStore {
     }
 
     /// Returns the snapshot of a group's member, if it has a sound one. It blocks.
-    pub(crate) fn snapshot_of(&self, group: &GroupId) -> Option<Bytes> {
+    pub(crate) fn snapshot_of(&self, group: &GroupId) -> Option<Blob> {
         let snapshot = self.read(group, |member| member.snapshot.clone()).flatten()?;
-        snapshot.read(&self.folder).ok()
+        snapshot.open(&self.folder, &self.disk_tasks).ok()
     }
 
     /// Stores a format before the member names it. The one that it names so far stays.

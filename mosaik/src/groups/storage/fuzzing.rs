@@ -28,12 +28,8 @@ pub(crate) fn new_member() -> StoredMember {
 }
 
 pub(super) fn append(index: u64, bytes: usize) -> StoredChange {
-    StoredChange::Append(vec![StoredEntry {
-        term: 1,
-        index,
-        kind: 1,
-        content: vec![7; bytes].into(),
-    }])
+    let content = Vec::from_iter((0..bytes).map(|at| (at as u64 + index) as u8 | 8));
+    StoredChange::Append([StoredEntry::from((1, index, StoredEntry::ITEM, content.into()))].into())
 }
 
 pub(crate) fn decoders() -> Vec<Decoder> {
@@ -52,7 +48,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         Decoder::new("groups/disk-types", |bytes| schema::decode::<StoredTypes>(bytes).is_ok())
             .sample(schema::encode(&(new_member().machine, types.types)).unwrap_or_default()),
         Decoder::new("groups/disk-batch", |bytes| {
-            let Some(changes) = decode_batch(bytes) else { return false };
+            let Some((changes, _)) = decode_batch(bytes) else { return false };
             StoredMembers::replay(vec![(0, changes)]);
             true
         })

@@ -1,21 +1,25 @@
 //! One member's access to the store, from its start until it stops.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{
     DiskMark, DiskStore, StoredChange, StoredEntry, StoredMember,
-    change::StoredSnapshot,
     commit::OnDurable,
+    content::{ContentReader, EvictableContent},
     store::{QUEUED_BYTES, notification},
 };
 use crate::{
     groups::types::{error::storage::StorageError, ids::MemberId},
     id::GroupId,
-    util::{rope::Rope, sync::Mutex},
+    util::{blob::Blob, sync::Mutex},
 };
 
 /// All that a Raft node on disk starts from.
@@ -23,7 +27,7 @@ pub(crate) struct StoredLog {
     pub(crate) disk: Arc<MemberDisk>,
     pub(crate) member: StoredMember,
     /// The verified content of the member's snapshot file.
-    pub(crate) snapshot: Option<Bytes>,
+    pub(crate) snapshot: Option<Blob>,
     /// The encoded provenance of that snapshot; empty if it has none.
     pub(crate) provenance: Bytes,
     pub(crate) has_stopped_in_order: bool,
@@ -36,7 +40,7 @@ pub(crate) struct MemberDisk {
     group: GroupId,
     deferred: Mutex<DeferredChanges>,
     closed: CancellationToken,
-    snapshot_error: ArcSwapOption<StorageError>,
+    failure: ArcSwapOption<StorageError>,
 }
 
 /// Changes that are not worth an fsync of their own, and go with the next write.
@@ -47,37 +51,6 @@ struct DeferredChanges {
 }
 
 impl DiskStore {
-    /// Writes a snapshot file, which counts only once a change names it.
-    pub(crate) async fn write_snapshot(
-        &self,
-        index: u64,
-        meta: Bytes,
-        hash: [u8; 32],
-        bytes: Rope,
-        provenance: Bytes,
-    ) -> Result<StoredSnapshot, StorageError> {
-        let mut snapshot = StoredSnapshot {
-            usage: Default::default(),
-            file: u64::from_le_bytes(self.random.bytes()),
-            index,
-            hash,
-            meta,
-        };
-
-        let size = bytes.len();
-        let garbage = self.garbage.clone();
-        self.write_file(size, |folder| async move {
-            // Seeded randomness repeats its numbers after a restart.
-            while folder.disk.open(&snapshot.path(&folder)).is_ok() {
-                snapshot.file = snapshot.file.wrapping_add(1);
-            }
-            garbage.watch(&folder.disk, snapshot.path(&folder), &snapshot.usage);
-            snapshot.write(&folder, &bytes).await?;
-            snapshot.write_provenance(&folder, &provenance).await.map(|()| snapshot)
-        })
-        .await
-    }
-
     /// Counts a start of the group's stored member, or of a `new` one that replaces it.
     pub(crate) async fn start(
         &self,
@@ -92,8 +65,9 @@ impl DiskStore {
 
         let (snapshot, provenance) = match member.snapshot.clone() {
             Some(stored) => {
+                let tasks = self.disk_tasks.clone();
                 self.in_folder(|folder| async move {
-                    Ok((Some(stored.read(&folder)?), stored.read_provenance(&folder)?))
+                    Ok((Some(stored.open(&folder, &tasks)?), stored.read_provenance(&folder)?))
                 })
                 .await?
             }
@@ -107,7 +81,7 @@ impl DiskStore {
             group,
             deferred: Mutex::default(),
             closed: CancellationToken::new(),
-            snapshot_error: ArcSwapOption::empty(),
+            failure: ArcSwapOption::empty(),
         });
         Ok(StoredLog { disk, member, snapshot, provenance, has_stopped_in_order })
     }
@@ -141,7 +115,7 @@ impl MemberDisk {
     /// Queues log entries; waits only while the store's queue is full.
     pub(crate) async fn append(
         &self,
-        entries: Vec<StoredEntry>,
+        entries: VecDeque<StoredEntry>,
         on_durable: impl FnOnce() + Send + 'static,
     ) {
         let change = StoredChange::Append(entries);
@@ -156,27 +130,53 @@ impl MemberDisk {
         self.submit(Some(change), Box::new(on_durable));
     }
 
-    /// Stores a snapshot of the log up to `index`, unless the stored one covers as much.
+    pub(crate) fn store(&self) -> &DiskStore {
+        &self.store
+    }
+
+    /// Reads contents on a thread that may block.
+    pub(crate) async fn read_contents(
+        &self,
+        contents: Vec<Arc<EvictableContent>>,
+    ) -> Result<Vec<Bytes>, StorageError> {
+        let read = |_| async move {
+            let mut reader = ContentReader::default();
+            contents.iter().map(|content| reader.read_evictable(content)).collect()
+        };
+        self.store.in_folder(read).await
+    }
+
+    /// Watches the reads that find damage in the files of any member.
+    pub(crate) fn damage(&self) -> watch::Receiver<()> {
+        self.store.folder.damage.subscribe()
+    }
+
+    /// Stores a snapshot of the log up to `index`, unless the stored one covers as much. Returns the bytes to
+    /// keep in its place.
     pub(crate) async fn save_snapshot(
         &self,
         index: u64,
         meta: Bytes,
         hash: [u8; 32],
-        bytes: Rope,
+        bytes: Blob,
         provenance: Bytes,
-    ) -> Result<(), StorageError> {
+    ) -> Result<Blob, StorageError> {
         if self.read(StoredMember::snapshot_index).flatten() >= Some(index) {
-            return Ok(());
+            return Ok(bytes);
         }
 
-        let written = self.store.write_snapshot(index, meta, hash, bytes, provenance).await;
-        self.snapshot_error.store(written.clone().err().map(Arc::new));
-        self.write(StoredChange::Snapshot(written?)).await
+        let (stored, bytes) =
+            self.store.write_snapshot(index, meta, hash, bytes, provenance).await?;
+        self.write(StoredChange::Snapshot(stored)).await.map(|()| bytes)
     }
 
-    /// Returns the error of the last snapshot file, of which openraft passes on only the text.
-    pub(crate) fn snapshot_error(&self) -> Option<StorageError> {
-        self.snapshot_error.load().as_deref().cloned()
+    /// Records the error that stops the Raft node, of which openraft passes on only the text.
+    pub(crate) fn set_failure(&self, error: StorageError) {
+        self.failure.store(Some(Arc::new(error)));
+    }
+
+    pub(crate) fn failure(&self) -> Option<StorageError> {
+        self.failure.load().as_deref().cloned()
     }
 
     /// Stores the commit index with the next write.

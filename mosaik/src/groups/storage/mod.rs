@@ -1,10 +1,11 @@
 //! Keeps the members of a node's groups on disk. `contributing/formats.md` describes the files.
 //!
-//! All groups share one write-ahead log, so one fsync serves them all. It is read only when the
-//! node starts: snapshots bound each Raft log, which therefore stays in memory as well.
+//! All groups share one write-ahead log, so one fsync serves them all. Memory holds a
+//! description of each entry. Long contents and the snapshots are read from their files when they are needed.
 
 mod change;
 mod commit;
+mod content;
 mod damage;
 mod folder;
 mod formats;
@@ -20,12 +21,15 @@ mod parallel;
 #[cfg(feature = "tee")]
 mod policies;
 mod refusal;
+mod region;
 mod reserve;
 mod results;
 #[cfg(feature = "cli")]
 mod salvage;
 mod scrub;
+mod shared_file;
 mod snapshots;
+mod spool;
 mod store;
 #[cfg(test)]
 pub(crate) mod tests;
@@ -34,8 +38,11 @@ mod writer;
 
 pub(crate) use self::{
     change::{StoredChange, StoredEntry, StoredMember},
+    content::{ContentReader, EntryContent, EvictableContent},
     history::{DiskMark, StartHistory, Testimony},
     member::{MemberDisk, StoredLog},
+    snapshots::is_damaged,
+    spool::{Spool, SpoolPurpose},
     store::{DirectoryLock, DiskStore},
     wal::check_storage_key,
 };

@@ -12,7 +12,7 @@ use super::{
 use crate::{
     groups::types::{error::storage::StorageError, ids::MemberId},
     id::GroupId,
-    util::rope::RopeBuilder,
+    util::blob::ByteStream,
 };
 
 /// Has the number of its snapshot, and is written before the log names that.
@@ -75,17 +75,14 @@ impl DiskStore {
     pub(crate) async fn keep_backup(
         &self,
         member: MemberId,
-        parts: [Bytes; 3],
+        backup: ByteStream,
     ) -> Result<PathBuf, StorageError> {
         let path = self.folder.file(member.session(), BACKUP);
-        let mut file = RopeBuilder::default();
-        parts.into_iter().for_each(|part| file.share(part));
-        let file = file.finish();
+        let temporary = self.write_temporary(backup).await?;
 
-        self.write_file(file.len(), |folder| async move {
-            let written = folder.disk.replace_with_rope(&path, &file, || Ok(())).await;
-            written.map_err(StorageError::io(&path))?;
-            Ok(path)
+        self.write_file(0, |folder| async move {
+            temporary.file.rename(&path).map_err(StorageError::io(&path))?;
+            folder.sync().await.map(|()| path)
         })
         .await
     }

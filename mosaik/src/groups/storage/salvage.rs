@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
-
 use super::{
     StoredChange, StoredMember,
     change::{GroupChange, StoredMembers},
@@ -22,6 +20,8 @@ use crate::{
     groups::{replica::format::description::MachineFormat, types::error::storage::StorageError},
     id::{GroupId, PeerId},
     schema,
+    system::tasks::Tasks,
+    util::blob::Blob,
 };
 
 /// The content of a store.
@@ -51,9 +51,13 @@ pub(crate) struct SalvagedMember {
 }
 
 impl SalvagedMember {
-    /// Reads and verifies the member's snapshot, if it has one.
-    pub(crate) fn snapshot(&self, folder: &StoreFolder) -> Result<Option<Bytes>, StorageError> {
-        self.member.snapshot.as_ref().map(|snapshot| snapshot.read(folder)).transpose()
+    /// Verifies and returns the member's snapshot, if it has one.
+    pub(crate) fn snapshot(&self, folder: &StoreFolder) -> Result<Option<Blob>, StorageError> {
+        self.member
+            .snapshot
+            .as_ref()
+            .map(|snapshot| snapshot.open(folder, &Tasks::new()))
+            .transpose()
     }
 }
 
@@ -160,7 +164,7 @@ fn replay(
                     // Consecutive entries of one term are from one leader's log. Otherwise the hole
                     // may have replaced the earlier entries.
                     if let Some(first) =
-                        entries.first().filter(|entry| Some((entry.term, entry.index)) != next)
+                        entries.front().filter(|entry| Some((entry.term, entry.index)) != next)
                     {
                         let before = StoredChange::TruncateAfter(first.index.checked_sub(1));
                         members.apply(position, group, before);
@@ -189,11 +193,13 @@ fn drop_after_gap(member: &mut StoredMember, breaks: &[u64]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
     use crate::groups::storage::{StoredEntry, change::StoredSnapshot, fuzzing::new_member};
 
     fn entry(term: u64, index: u64) -> StoredChange {
-        StoredChange::Append(vec![StoredEntry { term, index, kind: 0, content: Bytes::new() }])
+        StoredChange::Append([StoredEntry::from((term, index, 0, Bytes::new()))].into())
     }
 
     /// Returns the entries that are kept of 0 and 1 in term 1, a lost batch, and these changes.

@@ -56,7 +56,7 @@ impl DiskStore {
         let garbage = self.garbage.clone();
         self.in_folder(|folder| async move {
             garbage.add(folder.unused(BACKUP, &|session| others.contains(&session))?);
-            garbage.delete(&folder.disk)?;
+            garbage.delete(&folder)?;
             folder.sync().await?;
 
             let deleted = delete_damaged(&folder).await;
@@ -74,7 +74,7 @@ impl DiskStore {
 
         let garbage = self.garbage.clone();
         self.in_folder(|folder| async move {
-            garbage.delete(&folder.disk)?;
+            garbage.delete(&folder)?;
             folder.sync().await
         })
         .await

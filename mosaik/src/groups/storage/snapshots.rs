@@ -1,131 +1,211 @@
 //! Snapshot files. One counts only once the write-ahead log names it.
 
 use std::{
+    any::Any,
     collections::BTreeSet,
     io,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
-use blake3::hazmat::{self, ChainingValue, HasherExt, Mode};
+use blake3::hazmat::{self, ChainingValue, Mode};
 use bytes::Bytes;
+use futures::{FutureExt, TryStreamExt, future::BoxFuture};
 
 use super::{
+    DiskStore,
     change::{StoredMembers, StoredSnapshot},
     disk_step,
-    folder::{StoreFolder, is_absent, name_of},
+    folder::{StoreFolder, name_of},
     parallel,
+    region::{FileRegion, PartCheck, part_hash, read_error},
     results::PROVENANCE,
+    shared_file::SharedFile,
+    spool::{Spool, SpoolPurpose, TemporaryFile},
 };
 use crate::{
     groups::types::error::storage::StorageError,
     system::{
-        disk::{Disk, TEMPORARY, is_unreadable},
-        encryption::{self, Cipher, NONCE_BYTES},
+        disk::TEMPORARY,
+        encryption::{Cipher, NONCE_BYTES, PART_BYTES},
+        tasks::Tasks,
     },
-    util::rope::Rope,
+    util::{
+        blob::{Blob, StoredBytes},
+        sync::Mutex,
+    },
 };
 
 pub(super) const SNAPSHOT: &str = "snapshot";
-/// The bytes of a snapshot that one thread reads and hashes at a time; a subtree of blake3.
-const PART_BYTES: usize = if cfg!(test) { blake3::CHUNK_LEN } else { 2 << 20 };
+
+/// A complete file with a snapshot.
+pub(super) struct SnapshotFile {
+    region: FileRegion,
+    hash: [u8; 32],
+    /// Counts the reads, like other work on the disk.
+    tasks: Tasks,
+    /// Present while renaming the file would make it a stored snapshot.
+    temporary: Mutex<Option<TemporaryFile>>,
+}
+
+impl SnapshotFile {
+    pub(super) fn new(
+        region: FileRegion,
+        hash: [u8; 32],
+        tasks: Tasks,
+        temporary: Option<TemporaryFile>,
+    ) -> Self {
+        Self { region, hash, tasks, temporary: Mutex::new(temporary) }
+    }
+
+    fn of(blob: &Blob) -> Option<&Self> {
+        let Blob::Stored(file) = blob else { return None };
+        (&**file as &dyn Any).downcast_ref()
+    }
+}
+
+impl StoredBytes for SnapshotFile {
+    fn size(&self) -> usize {
+        self.region.len
+    }
+
+    fn hash(&self) -> [u8; 32] {
+        self.hash
+    }
+
+    fn read(&self, offset: usize) -> io::Result<Bytes> {
+        let part = self.region.part(offset / PART_BYTES).map_err(io::Error::other)?;
+        Ok(part.slice(offset % PART_BYTES..))
+    }
+
+    fn fetch(self: Arc<Self>, offset: usize) -> BoxFuture<'static, io::Result<Bytes>> {
+        let disk = self.region.file.folder.disk.clone();
+        let tasks = self.tasks.clone();
+        let read = async move {
+            let part = disk.run(&tasks, async move { self.read(offset) }).await;
+            part.unwrap_or_else(|| Err(io::ErrorKind::Interrupted.into()))
+        };
+        read.boxed()
+    }
+}
+
+/// Returns true once a read has found damage in a snapshot's file.
+pub(crate) fn is_damaged(snapshot: &Blob) -> bool {
+    SnapshotFile::of(snapshot).is_some_and(|file| file.region.is_damaged())
+}
+
+impl DiskStore {
+    /// Gives a snapshot its file, which counts only once a change names it. Also returns the bytes in it.
+    pub(crate) async fn write_snapshot(
+        &self,
+        index: u64,
+        meta: Bytes,
+        hash: [u8; 32],
+        mut bytes: Blob,
+        provenance: Bytes,
+    ) -> Result<(StoredSnapshot, Blob), StorageError> {
+        let take_file = |bytes: &Blob| SnapshotFile::of(bytes)?.temporary.lock().take();
+        let temporary = match take_file(&bytes) {
+            Some(temporary) => temporary,
+            None => {
+                bytes = self.copy_snapshot(bytes, hash).await?;
+                take_file(&bytes).expect("a copy has the hash of its original")
+            }
+        };
+
+        let file = temporary.number;
+        let snapshot = StoredSnapshot { usage: Arc::default(), file, index, hash, meta };
+        let garbage = self.garbage.clone();
+        let stored = self.write_file(0, |folder| async move {
+            let path = snapshot.path(&folder);
+            garbage.watch(&folder.disk, path.clone(), &snapshot.usage);
+            disk_step("before-rename", &folder.path).map_err(StorageError::io(&path))?;
+            temporary.file.rename(&path).map_err(StorageError::io(&path))?;
+            folder.sync().await?;
+            disk_step("after-rename", &folder.path).map_err(StorageError::io(&path))?;
+            snapshot.write_provenance(&folder, &provenance).await.map(|()| snapshot)
+        });
+        Ok((stored.await?, bytes))
+    }
+
+    async fn copy_snapshot(&self, bytes: Blob, hash: [u8; 32]) -> Result<Blob, StorageError> {
+        let mut spool = Spool::new(Some(self.clone()), SpoolPurpose::Snapshot(Some(hash)));
+        let mut parts = bytes.stream(0).parts;
+        while let Some(part) =
+            parts.try_next().await.map_err(StorageError::io(&self.folder.path))?
+        {
+            spool.write(&part).await?;
+        }
+        Ok(Blob::Stored(spool.finish_in(self).await?))
+    }
+}
 
 impl StoredSnapshot {
     pub(super) fn path(&self, folder: &StoreFolder) -> PathBuf {
         folder.file(self.file, SNAPSHOT)
     }
 
-    pub(super) async fn write(
+    /// Verifies the file, and returns its content. It blocks.
+    pub(super) fn open(&self, folder: &StoreFolder, tasks: &Tasks) -> Result<Blob, StorageError> {
+        let path = self.path(folder);
+        let file = folder.share(&path);
+        let size = folder.disk.open(&path).and_then(|opened| opened.size());
+        let size = size.map_err(|error| read_error(&file, error))?;
+
+        let region = match folder.encryption.cipher() {
+            Some(cipher) => self.verify_encrypted(file, size, cipher)?,
+            None => self.verify_plain(&file, size).map_err(|error| read_error(&file, error))?,
+        };
+        let region = region.ok_or_else(|| StorageError::damaged(&path, "its checksum is wrong"))?;
+        Ok(Blob::Stored(Arc::new(SnapshotFile::new(region, self.hash, tasks.clone(), None))))
+    }
+
+    fn verify_encrypted(
         &self,
-        folder: &StoreFolder,
-        bytes: &Rope,
-    ) -> Result<(), StorageError> {
-        let path = self.path(folder);
-        let before_rename = || disk_step("before-rename", &folder.path);
-        let written = match folder.encryption.cipher() {
-            Some(cipher) => {
-                let context = self.context(&path);
-                let parts = cipher.encrypt_parts(&context, bytes);
-                folder.disk.replace_with_parts(&path, parts, before_rename).await
-            }
-            None => folder.disk.replace_with_rope(&path, bytes, before_rename).await,
-        };
+        file: Arc<SharedFile>,
+        size: usize,
+        cipher: &Cipher,
+    ) -> Result<Option<FileRegion>, StorageError> {
+        let context = context(&file.path(), &self.hash);
+        let mut nonce = [0; NONCE_BYTES];
+        let read = file.read_at(0, &mut nonce[..size.min(NONCE_BYTES)]);
+        read.map_err(|error| read_error(&file, error))?;
+        let Some(decryption) = cipher.decryption(&context, &nonce, size) else { return Ok(None) };
 
-        let written = written.and_then(|()| disk_step("after-rename", &folder.path));
-        written.map_err(StorageError::io(&path))
+        let len = decryption.plain_size();
+        let region = FileRegion::new(file, 0, len, PartCheck::Encrypted(nonce, context));
+        // Empty content has a part too.
+        let parts = 0..len.div_ceil(PART_BYTES).max(1);
+        let decrypted = parallel::map(parts, |index| region.try_part(index).map(drop));
+        decrypted.into_iter().collect::<Result<(), _>>().map(|()| Some(region))
     }
 
-    /// Reads and verifies the file. It blocks.
-    pub(super) fn read(&self, folder: &StoreFolder) -> Result<Bytes, StorageError> {
-        let path = self.path(folder);
-        let read = match folder.encryption.cipher() {
-            Some(cipher) => decrypt_file(&folder.disk, &path, cipher, &self.context(&path)),
-            None => read_file(&folder.disk, &path)
-                .map(|(bytes, hash)| (hash == self.hash).then_some(bytes)),
+    fn verify_plain(&self, file: &Arc<SharedFile>, size: usize) -> io::Result<Option<FileRegion>> {
+        let read = |offset: usize| {
+            let mut part = vec![0; PART_BYTES.min(size - offset)];
+            file.read_at(offset, &mut part).map(|()| part)
         };
+        let offsets = (0..size).step_by(PART_BYTES);
+        let parts = parallel::map(offsets, |offset| Ok(part_hash(offset, &read(offset)?)));
+        let parts = parts.into_iter().collect::<io::Result<Vec<_>>>()?;
 
-        match read {
-            Ok(Some(bytes)) => Ok(bytes),
-            Ok(None) => Err(StorageError::damaged(&path, "its checksum is wrong")),
-            Err(error) if is_absent(&error) => Err(StorageError::damaged(&path, "it is missing")),
-            Err(error) if is_unreadable(&error) => {
-                Err(StorageError::damaged(&path, error.to_string()))
-            }
-            Err(error) => Err(StorageError::io(&path)(error)),
-        }
-    }
-
-    /// Binds the encryption to the file's name and to the hash in the log. So a file that decrypts has the
-    /// content that the log names, and need not be hashed again.
-    fn context(&self, path: &Path) -> Vec<u8> {
-        [name_of(path), &self.hash].concat()
+        let hash =
+            if parts.len() > 1 { hash_of_parts(&parts) } else { blake3::hash(&read(0)?).into() };
+        let check = PartCheck::Hashes(PART_BYTES, parts);
+        Ok((hash == self.hash).then(|| FileRegion::new(file.clone(), 0, size, check)))
     }
 }
 
-/// Returns the plain content of a file, or `None` if any of it was changed.
-fn decrypt_file(
-    disk: &Disk,
-    path: &Path,
-    cipher: &Cipher,
-    context: &[u8],
-) -> io::Result<Option<Bytes>> {
-    let mut file = disk.open(path)?;
-    let size = file.size()?;
-    let mut nonce = [0; NONCE_BYTES];
-    file.read_at(0, &mut nonce[..size.min(NONCE_BYTES)])?;
-    let Some(decryption) = cipher.decryption(context, &nonce, size) else { return Ok(None) };
-
-    // Empty content has a part too.
-    let mut bytes = vec![0; decryption.plain_size()];
-    let mut places = Vec::from_iter(bytes.chunks_mut(encryption::PART_BYTES));
-    places.resize_with(places.len().max(1), Default::default);
-
-    let parts = parallel::map(places.into_iter().enumerate(), |(index, place)| {
-        let range = decryption.range(index);
-        let mut part = vec![0; range.len()];
-        disk.open(path)?.read_at(range.start, &mut part)?;
-        Ok(decryption.decrypt(index, &mut part).map(|plain| place.copy_from_slice(plain)))
-    });
-    let whole: io::Result<Option<()>> = parts.into_iter().collect();
-    Ok(whole?.map(|()| bytes.into()))
+/// Binds the encryption to the file's name and to the hash in the log. So a file that decrypts has the
+/// content that the log names, and need not be hashed again.
+pub(super) fn context(path: &Path, hash: &[u8; 32]) -> Vec<u8> {
+    [name_of(path), hash].concat()
 }
 
-/// Returns the content of a file, and its hash.
-fn read_file(disk: &Disk, path: &Path) -> io::Result<(Bytes, blake3::Hash)> {
-    let size = disk.open(path)?.size()?;
-    if size <= PART_BYTES {
-        let bytes = disk.read(path)?;
-        let hash = blake3::hash(&bytes);
-        return Ok((bytes.into(), hash));
-    }
-
-    let mut bytes = vec![0; size];
-    let parts = parallel::map(bytes.chunks_mut(PART_BYTES).enumerate(), |(at, part)| {
-        let offset = at * PART_BYTES;
-        disk.open(path)?.read_at(offset, part)?;
-        Ok(blake3::Hasher::new().set_input_offset(offset as u64).update(part).finalize_non_root())
-    });
-    let [left, right] = subtrees(&parts.into_iter().collect::<io::Result<Vec<_>>>()?);
-    Ok((bytes.into(), hazmat::merge_subtrees_root(&left, &right, Mode::Hash)))
+/// Returns the blake3 hash of two or more parts.
+pub(super) fn hash_of_parts(parts: &[ChainingValue]) -> [u8; 32] {
+    let [left, right] = subtrees(parts);
+    hazmat::merge_subtrees_root(&left, &right, Mode::Hash).into()
 }
 
 /// Returns the two halves of blake3's tree over two or more parts.
@@ -149,23 +229,4 @@ pub(super) fn leftovers(
     let is_used = |number| used.contains(&number);
     let unused = |extension| folder.unused(extension, &is_used);
     Ok([unused(SNAPSHOT)?, unused(PROVENANCE)?, unused(TEMPORARY)?].concat())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn hash_of_the_parts_is_that_of_the_file() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = directory.path().join(SNAPSHOT);
-        for size in (0..10).flat_map(|parts| [parts * PART_BYTES, parts * PART_BYTES + 1]) {
-            let bytes: Bytes = (0..size).map(|at| (at % 251) as u8).collect();
-            std::fs::write(&path, &bytes).unwrap();
-            assert_eq!(
-                read_file(&Disk::Real, &path).unwrap(),
-                (bytes.clone(), blake3::hash(&bytes))
-            );
-        }
-    }
 }

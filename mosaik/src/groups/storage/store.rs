@@ -58,7 +58,7 @@ pub(crate) struct DiskStore {
     lock: Weak<DirectoryLock>,
     pub(super) random: Random,
     /// Counts the work on the disk apart from the node's tasks, since it may never end.
-    disk_tasks: Tasks,
+    pub(super) disk_tasks: Tasks,
 }
 
 impl DiskStore {

@@ -32,10 +32,12 @@ use crate::{
         random::Random,
         tasks::Tasks,
     },
+    util::blob::{Blob, BlobSlice},
 };
 
 mod encrypted;
 mod power_cuts;
+mod reading;
 
 fn real(folder: &Path) -> StoreFolder {
     StoreFolder::new(Disk::Real, folder, Encryption::default())
@@ -46,12 +48,16 @@ fn open(folder: &Path) -> DiskWriter {
 }
 
 async fn open_store(data_dir: &Path) -> DiskStore {
+    open_on(Disk::Real, data_dir, Encryption::default()).await
+}
+
+async fn open_on(disk: Disk, data_dir: &Path, encryption: Encryption) -> DiskStore {
     let store = DiskStore::open(
-        Disk::Real,
+        disk,
         data_dir,
         Arc::new(()),
         owner(),
-        Encryption::default(),
+        encryption,
         Random::from_seed(1),
         Tasks::new(),
     );
@@ -61,6 +67,35 @@ async fn open_store(data_dir: &Path) -> DiskStore {
 /// Returns an empty log in a data directory.
 pub(crate) async fn new_log(data_dir: &Path) -> StoredLog {
     open_store(data_dir).await.start(GroupId::zero(), Some(new_member())).await.unwrap()
+}
+
+/// Like [`new_log`], in the folder `/groups` of any disk.
+pub(crate) async fn new_log_on(disk: Disk, has_key: bool) -> StoredLog {
+    let encryption = if has_key { encrypted::with_key(1) } else { Encryption::default() };
+    let store = open_on(disk, Path::new("/"), encryption).await;
+    store.start(GroupId::zero(), Some(new_member())).await.unwrap()
+}
+
+/// Writes a snapshot's file in one piece, as `contributing/formats.md` describes it.
+async fn write_whole(
+    snapshot: &StoredSnapshot,
+    folder: &StoreFolder,
+    bytes: &[u8],
+) -> Result<(), StorageError> {
+    let path = snapshot.path(folder);
+    let context = [super::folder::name_of(&path), &snapshot.hash].concat();
+    match folder.encryption.cipher() {
+        Some(cipher) => {
+            let plain = Bytes::copy_from_slice(bytes).into();
+            folder.replace(&path, &cipher.encrypt(&context, &plain)).await
+        }
+        None => folder.replace(&path, bytes).await,
+    }
+}
+
+fn read_whole(snapshot: &StoredSnapshot, folder: &StoreFolder) -> Result<Vec<u8>, StorageError> {
+    let blob = snapshot.open(folder, &Tasks::new())?;
+    Ok(BlobSlice::from(&blob).to_cow().unwrap().into_owned())
 }
 
 /// Reads the member of [`new_log`] from the files.
@@ -103,7 +138,10 @@ fn filled() -> (TempDir, DiskWriter) {
 #[test]
 fn random_changes_are_read_back_and_an_idle_member_does_not_pin_the_log() {
     let (random, (folder, mut writer)) = (Random::from_seed(1), filled());
-    let mut model = std::mem::take(&mut *open(folder.path()).members.lock());
+    let idle = [StoredChange::Member(Box::new(new_member()))].into_iter();
+    let idle = idle.chain((0..10).map(|index| append(index, 1000)));
+    let mut model =
+        StoredMembers::replay(vec![(0, idle.map(|change| (GroupId::zero(), change)).collect())]);
     for step in 0..1500 {
         let group = GroupId::from_bytes([1 + random.below(3) as u8; 32]);
         let last = model.0.get(&group).map(|slot| slot.member.last_index());
@@ -122,7 +160,12 @@ fn random_changes_are_read_back_and_an_idle_member_does_not_pin_the_log() {
             }),
             (Some(last), _) => append(last.map_or(0, |last| last + 1), 500),
         };
-        model.apply(0, group, change.clone());
+        // A clone would share the contents, which the store evicts.
+        model.apply(
+            0,
+            group,
+            crate::schema::decode(&crate::schema::encode(&change).unwrap()).unwrap(),
+        );
         commit(&mut writer, group, change);
         if step % 13 == 0 {
             writer = open(folder.path());
@@ -305,8 +348,8 @@ fn a_snapshot_is_read_whole_and_is_a_leftover_until_the_log_names_it() {
         meta: Bytes::new(),
     };
     let store = real(folder.path());
-    block_on_real(snapshot.write(&store, &Bytes::copy_from_slice(&bytes).into())).unwrap();
-    assert_eq!(snapshot.read(&store).unwrap(), bytes[..]);
+    block_on_real(write_whole(&snapshot, &store, &bytes)).unwrap();
+    assert_eq!(read_whole(&snapshot, &store).unwrap(), bytes[..]);
     assert_eq!(open(folder.path()).leftovers, [snapshot.path(&store)]);
     commit(&mut writer, GroupId::zero(), StoredChange::Snapshot(snapshot));
     assert!(open(folder.path()).leftovers.is_empty());
@@ -319,10 +362,8 @@ async fn scrub_deletes_only_the_snapshots_that_no_change_can_name() {
     let store = open_store(dir.path()).await;
     store.start(group, Some(new_member())).await.unwrap();
     let write = async || {
-        store
-            .write_snapshot(1, Bytes::new(), [0; 32], Bytes::new().into(), Bytes::new())
-            .await
-            .unwrap()
+        let empty = Blob::default();
+        store.write_snapshot(1, Bytes::new(), empty.hash(), empty, Bytes::new()).await.unwrap().0
     };
     let snapshots = [write().await, write().await, write().await];
     let paths = snapshots.each_ref().map(|snapshot| snapshot.path(&store.folder));
@@ -335,7 +376,7 @@ async fn scrub_deletes_only_the_snapshots_that_no_change_can_name() {
     assert_eq!(paths.map(|path| path.exists()), [true, true, false]);
 
     // For another member the same scrub deletes snapshots again, and keeps a later backup.
-    let backup = store.keep_backup(Default::default(), Default::default()).await.unwrap();
+    let backup = store.keep_backup(Default::default(), vec![7].into()).await.unwrap();
     let snapshot = write().await.path(&store.folder);
     let rewritten = store.folder.file(super::folder::number_of(&group), "rewritten");
     std::fs::write(rewritten, u64::MAX.to_le_bytes()).unwrap();

@@ -4,10 +4,9 @@
 
 use std::{mem, path::PathBuf, sync::Arc};
 
-use bytes::BytesMut;
-
 use super::{
-    change::{GroupChange, MemberSlot, StoredChange, StoredMembers, size_of_all},
+    change::{GroupChange, MemberSlot, StoredChange, StoredMembers, encode_batch, size_of_all},
+    content::ContentCache,
     damage,
     folder::StoreFolder,
     monitor::DiskMonitor,
@@ -17,9 +16,12 @@ use super::{
 use crate::{
     groups::types::error::storage::StorageError,
     id::{GroupId, PeerId},
-    schema,
     util::sync::Mutex,
 };
+
+/// The size of the cache of log entries, in segments: 16 MiB. It holds the entries that a follower with a
+/// short delay needs.
+const CACHED_SEGMENTS: usize = 2;
 
 /// The members as they are on disk: a change shows here only once it is synced.
 pub(super) type DurableMembers = Arc<Mutex<StoredMembers>>;
@@ -27,6 +29,7 @@ pub(super) type DurableMembers = Arc<Mutex<StoredMembers>>;
 #[derive(Debug)]
 pub(super) struct DiskWriter {
     wal: Wal,
+    cache: ContentCache,
     folder: StoreFolder,
     pub(super) members: DurableMembers,
     /// The unused files that an earlier process has left. The changes that freed them may not be on
@@ -73,7 +76,8 @@ impl DiskWriter {
         .concat();
 
         let members = Arc::new(Mutex::new(members));
-        Ok(Self { wal, folder, members, leftovers, garbage: Vec::new(), retry_at: 0 })
+        let cache = ContentCache::new(CACHED_SEGMENTS * wal.segment_bytes() as usize);
+        Ok(Self { wal, cache, folder, members, leftovers, garbage: Vec::new(), retry_at: 0 })
     }
 
     /// Stores all changes with one fsync and empties the list, or stores none.
@@ -81,11 +85,9 @@ impl DiskWriter {
         &mut self,
         changes: &mut Vec<GroupChange>,
     ) -> Result<(), StorageError> {
-        let mut batch = BytesMut::new();
-        for change in changes.iter() {
-            schema::encode_into(change, &mut batch).expect("a change is plain data");
-        }
-        let position = self.wal.append(batch).await?;
+        let (batch, contents) = encode_batch(changes)?;
+        let position = self.wal.append(batch, &contents).await?;
+        self.cache.add(changes.iter().flat_map(|(_, change)| change.added_contents()));
 
         self.garbage.append(&mut self.leftovers);
         let mut members = self.members.lock();

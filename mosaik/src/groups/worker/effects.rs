@@ -261,24 +261,27 @@ impl Worker {
         self.peers.resume_later_writers(self.missed_rotation.load(&self.cx));
 
         let Some(incarnation) = self.formation.incarnation() else { return Ok(()) };
-        match self.persistence.resume_log(&self.cx).await {
-            Ok(None) => {}
-            Ok(Some((stored, timing))) => {
-                self.start_node(incarnation, timing, Some(stored), LogStart::Resumed).await?;
-                if let Some(active) = self.raft.active_mut() {
-                    active.on_resumed(&self.cx);
-                }
-                if let Some(store) = self.persistence.store() {
-                    self.notes.load(&self.cx, store, &mut self.evictions);
-                }
-            }
-            Err(error) => {
-                self.persistence.on_resume_error(&self.cx, error)?;
-                // As after a rollback, the stored member stays until a leader has taken this node in.
-                self.formation.await_readmission();
-                let renewed = self.discard(DiscardReason::RolledBack).await;
-                self.drive(renewed).await;
-            }
+        if let Err(error) = self.resume_node(incarnation).await {
+            self.persistence.on_resume_error(&self.cx, error)?;
+            // As after a rollback, the stored member stays until a leader has taken this node in.
+            self.formation.await_readmission();
+            let renewed = self.discard(DiscardReason::RolledBack).await;
+            self.drive(renewed).await;
+        }
+        Ok(())
+    }
+
+    async fn resume_node(&mut self, incarnation: IncarnationId) -> Result<(), StorageError> {
+        let Some((stored, timing)) = self.persistence.resume_log(&self.cx).await? else {
+            return Ok(());
+        };
+
+        self.start_node(incarnation, timing, Some(stored), LogStart::Resumed).await?;
+        if let Some(active) = self.raft.active_mut() {
+            active.on_resumed(&self.cx);
+        }
+        if let Some(store) = self.persistence.store() {
+            self.notes.load(&self.cx, store, &mut self.evictions);
         }
         Ok(())
     }
@@ -339,7 +342,7 @@ impl Worker {
         self.stop_node().await;
 
         if let Some(node) = node {
-            let log = node.retain(retain == LogRetention::All);
+            let log = node.retain(retain == LogRetention::All).await;
             let new_replica = self.cx.replica_factory.clone();
             let base = self.cx.base_format();
             self.handover.retain(log, Arc::new(move || new_replica().with_base(base.clone())));

@@ -472,6 +472,7 @@ mod tests {
 
     fn retaining() -> HandoverState {
         let log = RetainedLog {
+            error: None,
             incarnation: incarnation(1),
             term: Term(1),
             snapshot: None,

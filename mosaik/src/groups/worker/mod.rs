@@ -472,7 +472,7 @@ impl Worker {
             return;
         }
         if let Some(log) = self.persistence.log() {
-            let error = log.snapshot_error().unwrap_or(StorageError::Machine(failure));
+            let error = log.failure().unwrap_or(StorageError::Machine(failure));
             self.exit = Some(WorkerExit::Failed(error));
             return;
         }

@@ -125,6 +125,7 @@ impl LocalRaft {
         }
 
         let config = cx.config();
+        let disk = stored.as_ref().map(|stored| stored.disk.clone());
         let started = RaftNode::start(NodeParts {
             me,
             incarnation,
@@ -139,7 +140,10 @@ impl LocalRaft {
             logged: cx.writer.logged_writer(),
             tasks: cx.core.tasks().child(),
         });
-        let node = started.await.map_err(|error| StorageError::Machine(error.0))?;
+        let node = started.await.map_err(|error| match disk.and_then(|disk| disk.failure()) {
+            Some(damage @ StorageError::Damaged { .. }) => damage,
+            _ => StorageError::Machine(error.0),
+        })?;
 
         cx.core.results().update(|state| state.has_started = true);
         cx.writer.set_node(Some(Arc::new(node.clone())));

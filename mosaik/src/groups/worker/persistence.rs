@@ -15,9 +15,14 @@ use crate::{
             formation::{Formation, Input},
             raft::{RaftNode, Timing, stored_items, stored_voters},
         },
-        replica::{config::GroupConfig, format::Format, state::logged_format},
+        replica::{
+            config::GroupConfig,
+            format::Format,
+            state::{LogPayload, logged_format},
+        },
         storage::{
-            DiskMark, DiskStore, MemberDisk, StartHistory, StoredChange, StoredLog, StoredMember,
+            ContentReader, DiskMark, DiskStore, MemberDisk, StartHistory, StoredChange, StoredLog,
+            StoredMember,
         },
         types::{
             error::storage::StorageError,
@@ -29,7 +34,8 @@ use crate::{
 
 /// A change of a member's files. Each is synced before the next begins, so their order decides which
 /// log a member resumes after a crash.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
+#[cfg_attr(test, derive(PartialEq))]
 enum DiskEffect {
     /// Sets the stored log aside.
     Reserve,
@@ -278,7 +284,7 @@ impl Persistence {
             return true;
         }
 
-        let of_snapshot = node.snapshot_head().and_then(|snapshot| logged_format(&snapshot));
+        let of_snapshot = node.read_snapshot(logged_format).await;
         let is_covered =
             formats.generation == 0 || of_snapshot.is_some_and(|format| format.id() == agreed.id());
         is_covered && log.write(StoredChange::Machine(agreed.machine)).await.is_ok()
@@ -412,7 +418,7 @@ pub(crate) fn stored_format(
     };
 
     // A member names the format of its snapshot only once it is online.
-    match store.snapshot_of(&config.id).and_then(|snapshot| logged_format(&snapshot)) {
+    match store.snapshot_of(&config.id).and_then(|snapshot| logged_format((&snapshot).into())) {
         Some(switched) if config.formats.bind(&switched).is_ok() => Ok(Some(switched)),
         _ => Err(refusal),
     }
@@ -420,7 +426,9 @@ pub(crate) fn stored_format(
 
 fn stored_signs(store: &DiskStore, group: &GroupId, member: MemberId) -> StoredSigns {
     let began_checked = |stored: &StoredMember| {
-        stored_items(stored).iter().find_map(|(_, item)| item.is_checked()) == Some(true)
+        let mut reader = ContentReader::default();
+        let items = stored_items(stored).map_while(|(_, content)| reader.read(content).ok());
+        items.map(LogPayload).find_map(|item| item.is_checked()) == Some(true)
     };
 
     StoredSigns {

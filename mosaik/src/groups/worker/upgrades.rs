@@ -253,7 +253,9 @@ async fn try_migration(
 
     let apply = move || {
         let snapshot = snapshot.map_err(|error| error.to_string())?;
-        apply_log(replica, Some(&snapshot), &switch).map(drop).map_err(|error| error.to_string())
+        apply_log(replica, Some((&snapshot).into()), &switch)
+            .map(drop)
+            .map_err(|error| error.to_string())
     };
     core.tasks().blocking("groups.migration", apply).await
 }

@@ -192,7 +192,7 @@ impl Inspector {
 
         let mut bytes = 0;
         while bytes < total {
-            let chunk = match next(&mut responses).await? {
+            let chunk = match result(&mut responses, |_| {}).await? {
                 InspectResponse::Chunk(chunk)
                     if (1..=total - bytes).contains(&(chunk.len() as u64)) =>
                 {

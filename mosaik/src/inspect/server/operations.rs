@@ -2,7 +2,6 @@
 
 use std::{fmt::Display, sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream};
 use tokio::{
     io::{AsyncReadExt, DuplexStream},
@@ -209,13 +208,13 @@ pub(super) fn read_state(
 
 async fn backup(member: Arc<MemberState>, is_local: bool) -> Result<Feed, InspectRefusal> {
     let consistency = if is_local { Consistency::Weak } else { Consistency::Strong };
-    let (index, parts) = encode_backup(&member, consistency).await.map_err(failed)?;
-    let bytes = parts.iter().map(|part| part.len() as u64).sum();
-    let chunks = parts.into_iter().flat_map(|mut part: Bytes| {
-        let next = move || (!part.is_empty()).then(|| part.split_to(CHUNK_BYTES.min(part.len())));
-        std::iter::from_fn(next).map(InspectResponse::Chunk)
+    let (index, backup) = encode_backup(&member, consistency).await.map_err(failed)?;
+    let start = InspectResponse::Backup { index: index.0, bytes: backup.len as u64 };
+    let chunks = backup.in_chunks(CHUNK_BYTES).map(|chunk| match chunk {
+        Ok(chunk) => InspectResponse::Chunk(chunk),
+        Err(error) => InspectResponse::Refused(failed(error)),
     });
-    Ok(once(InspectResponse::Backup { index: index.0, bytes }).chain(stream::iter(chunks)).boxed())
+    Ok(once(start).chain(chunks).boxed())
 }
 
 async fn restore(

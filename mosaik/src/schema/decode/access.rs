@@ -1,18 +1,21 @@
 //! The decoder's serde accessors for sequences, maps, structs and enums.
 
+use std::marker::PhantomData;
+
 use serde::de::{
-    DeserializeSeed, EnumAccess, IntoDeserializer, MapAccess, SeqAccess, VariantAccess, Visitor,
+    Deserialize, DeserializeSeed, EnumAccess, IntoDeserializer, MapAccess, SeqAccess,
+    VariantAccess, Visitor,
 };
 
-use super::{BoundedDecoder, DecodeError, Result};
+use super::{BoundedDecoder, DecodeError, Input, Result};
 
 /// Reads the elements of a tuple or struct, whose number the type fixes.
-pub(super) struct TupleDecoder<'a, 'de> {
-    pub(super) decoder: &'a mut BoundedDecoder<'de>,
+pub(super) struct TupleDecoder<'a, I> {
+    pub(super) decoder: &'a mut BoundedDecoder<I>,
     pub(super) left: usize,
 }
 
-impl<'de> SeqAccess<'de> for TupleDecoder<'_, 'de> {
+impl<'de, I: Input<'de>> SeqAccess<'de> for TupleDecoder<'_, I> {
     type Error = DecodeError;
 
     #[inline]
@@ -21,7 +24,7 @@ impl<'de> SeqAccess<'de> for TupleDecoder<'_, 'de> {
             return Ok(None);
         }
         self.left -= 1;
-        seed.deserialize(&mut *self.decoder).map(Some)
+        self.decoder.part(seed).map(Some)
     }
 
     #[inline]
@@ -31,16 +34,16 @@ impl<'de> SeqAccess<'de> for TupleDecoder<'_, 'de> {
 }
 
 /// Reads the elements of a sequence or map, whose number the input declares.
-pub(super) struct SequenceDecoder<'a, 'de> {
-    decoder: &'a mut BoundedDecoder<'de>,
+pub(super) struct SequenceDecoder<'a, I> {
+    decoder: &'a mut BoundedDecoder<I>,
     left: usize,
     /// The cap on the size hint: the number of elements that the remaining bytes can hold.
     capacity: usize,
 }
 
-impl<'a, 'de> SequenceDecoder<'a, 'de> {
+impl<'a, 'de, I: Input<'de>> SequenceDecoder<'a, I> {
     #[inline]
-    pub(super) fn new(decoder: &'a mut BoundedDecoder<'de>, count: usize) -> Self {
+    pub(super) fn new(decoder: &'a mut BoundedDecoder<I>, count: usize) -> Self {
         // The remaining elements of enclosing sequences need bytes too. Without this, each of 128
         // nested sequences could preallocate for the whole rest of the input.
         let capacity = count.min(decoder.input.len().saturating_sub(decoder.elements_to_come));
@@ -52,7 +55,7 @@ impl<'a, 'de> SequenceDecoder<'a, 'de> {
     #[inline]
     fn next<T>(
         &mut self,
-        read: impl FnOnce(&mut BoundedDecoder<'de>) -> Result<T>,
+        read: impl FnOnce(&mut BoundedDecoder<I>) -> Result<T>,
     ) -> Result<Option<T>> {
         if self.left == 0 {
             return Ok(None);
@@ -74,23 +77,39 @@ impl<'a, 'de> SequenceDecoder<'a, 'de> {
         Ok(())
     }
 
+    /// Returns true if the visitor gets no element, in a [trial](super::trial).
+    #[inline]
+    fn drops_elements(&self) -> bool {
+        I::HAS_TRIALS && self.decoder.trial.is_some()
+    }
+
     #[inline]
     fn hint(&self) -> Option<usize> {
-        Some(self.left.min(self.capacity))
+        Some(if self.drops_elements() { 0 } else { self.left.min(self.capacity) })
     }
 }
 
-impl<'de> SeqAccess<'de> for SequenceDecoder<'_, 'de> {
+impl<'de, I: Input<'de>> SeqAccess<'de> for SequenceDecoder<'_, I> {
     type Error = DecodeError;
 
     #[inline]
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>> {
         let before = self.decoder.input.len();
-        let element = self.next(|decoder| seed.deserialize(decoder))?;
+        let element = self.next(|decoder| decoder.part(seed))?;
         if element.is_some() {
             self.count_if_empty(before)?;
         }
         Ok(element)
+    }
+
+    #[inline]
+    fn next_element<T: Deserialize<'de>>(&mut self) -> Result<Option<T>> {
+        loop {
+            let element = self.next_element_seed(PhantomData)?;
+            if !self.drops_elements() || element.is_none() {
+                return Ok(element);
+            }
+        }
     }
 
     #[inline]
@@ -99,13 +118,13 @@ impl<'de> SeqAccess<'de> for SequenceDecoder<'_, 'de> {
     }
 }
 
-impl<'de> MapAccess<'de> for SequenceDecoder<'_, 'de> {
+impl<'de, I: Input<'de>> MapAccess<'de> for SequenceDecoder<'_, I> {
     type Error = DecodeError;
 
     #[inline]
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>> {
         let before = self.decoder.input.len();
-        let key = self.next(|decoder| seed.deserialize(decoder))?;
+        let key = self.next(|decoder| decoder.part(seed))?;
         if key.is_some() {
             // A key without bytes is rare enough to be counted whatever its value takes.
             self.count_if_empty(before)?;
@@ -115,7 +134,17 @@ impl<'de> MapAccess<'de> for SequenceDecoder<'_, 'de> {
 
     #[inline]
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value> {
-        seed.deserialize(&mut *self.decoder)
+        self.decoder.part(seed)
+    }
+
+    #[inline]
+    fn next_entry<K: Deserialize<'de>, V: Deserialize<'de>>(&mut self) -> Result<Option<(K, V)>> {
+        loop {
+            let entry = self.next_entry_seed(PhantomData, PhantomData)?;
+            if !self.drops_elements() || entry.is_none() {
+                return Ok(entry);
+            }
+        }
     }
 
     #[inline]
@@ -125,13 +154,13 @@ impl<'de> MapAccess<'de> for SequenceDecoder<'_, 'de> {
 }
 
 /// Reads an enum's variant and its content.
-pub(super) struct EnumDecoder<'a, 'de> {
-    pub(super) decoder: &'a mut BoundedDecoder<'de>,
+pub(super) struct EnumDecoder<'a, I> {
+    pub(super) decoder: &'a mut BoundedDecoder<I>,
     /// The number of variants of the enum.
     pub(super) variants: usize,
 }
 
-impl<'de> EnumAccess<'de> for EnumDecoder<'_, 'de> {
+impl<'de, I: Input<'de>> EnumAccess<'de> for EnumDecoder<'_, I> {
     type Error = DecodeError;
     type Variant = Self;
 
@@ -147,7 +176,7 @@ impl<'de> EnumAccess<'de> for EnumDecoder<'_, 'de> {
     }
 }
 
-impl<'de> VariantAccess<'de> for EnumDecoder<'_, 'de> {
+impl<'de, I: Input<'de>> VariantAccess<'de> for EnumDecoder<'_, I> {
     type Error = DecodeError;
 
     #[inline]
@@ -157,7 +186,7 @@ impl<'de> VariantAccess<'de> for EnumDecoder<'_, 'de> {
 
     #[inline]
     fn newtype_variant_seed<T: DeserializeSeed<'de>>(self, seed: T) -> Result<T::Value> {
-        seed.deserialize(self.decoder)
+        self.decoder.part(seed)
     }
 
     // The enum itself has been counted as a level of nesting.

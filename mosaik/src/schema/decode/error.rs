@@ -84,6 +84,12 @@ impl de::Error for DecodeError {
 }
 
 impl DecodeError {
+    /// Returns the error for stored bytes that cannot be read.
+    #[cold]
+    pub(crate) fn of_io(error: std::io::Error) -> Self {
+        Self::Refused(error.to_string().into())
+    }
+
     /// Drops the type's own text within a trust zone.
     pub(crate) fn redacted(self) -> Self {
         match self {

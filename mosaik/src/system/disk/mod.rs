@@ -15,22 +15,18 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use bytes::Bytes;
 use futures::FutureExt;
 use tokio::time::Instant;
 
 pub use self::simulated::DiskCondition;
 pub(crate) use self::simulated::SimDisk;
-use self::volume::Inode;
+use self::volume::OpenInode;
 use super::{files, tasks::Tasks};
-use crate::util::rope::Rope;
 
 /// The unit that a disk writes whole or not at all, in bytes.
 pub(crate) const SECTOR: usize = 512;
 /// The most bytes of a file that wait for one sync, which delays those of other files.
 pub(crate) const SYNCED_AT_ONCE: usize = 32 << 20;
-/// The most bytes of a snapshot that are copied for one write.
-const WRITTEN_AT_ONCE: usize = 1 << 20;
 /// A large file is synced in small steps, which let the log's syncs pass. The steps grow as far as needed
 /// to write this many bytes a second, up to [`SYNCED_AT_ONCE`].
 const TARGET_WRITE_RATE: f64 = (128 << 20) as f64;
@@ -48,7 +44,7 @@ pub(crate) enum Disk {
 #[derive(Debug)]
 pub(crate) enum DiskFile {
     Real(File),
-    Simulated(SimDisk, Inode),
+    Simulated(SimDisk, OpenInode),
 }
 
 impl Disk {
@@ -165,34 +161,12 @@ impl Disk {
         bytes: &[u8],
         before_rename: impl FnOnce() -> io::Result<()>,
     ) -> io::Result<()> {
-        self.replace_with_rope(path, &Bytes::copy_from_slice(bytes).into(), before_rename).await
-    }
-
-    /// Like [`Self::replace`].
-    pub(crate) async fn replace_with_rope(
-        &self,
-        path: &Path,
-        bytes: &Rope,
-        before_rename: impl FnOnce() -> io::Result<()>,
-    ) -> io::Result<()> {
-        self.replace_with_parts(path, bytes.chunks(WRITTEN_AT_ONCE), before_rename).await
-    }
-
-    /// Like [`Self::replace`], with bytes that need not be in memory at once.
-    pub(crate) async fn replace_with_parts(
-        &self,
-        path: &Path,
-        parts: impl Iterator<Item: AsRef<[u8]>>,
-        before_rename: impl FnOnce() -> io::Result<()>,
-    ) -> io::Result<()> {
         let aside = path.with_extension(TEMPORARY);
         // A leftover may have another owner or mode. If it cannot be removed, the write fails too.
         let _ = self.remove(&aside);
 
         let written = async {
-            let mut file = self.create(&aside)?;
-            file.truncate(0)?;
-            file.write_synced(parts).await?;
+            FileWriter::create(self, &aside)?.append(bytes, true).await?;
             before_rename()?;
             self.rename(&aside, path)
         };
@@ -211,7 +185,9 @@ impl DiskFile {
     pub(crate) fn size(&self) -> io::Result<usize> {
         match self {
             Self::Real(file) => usize::try_from(file.metadata()?.len()).map_err(io::Error::other),
-            Self::Simulated(disk, inode) => disk.read(|volume| Ok(volume.bytes(*inode)?.len())),
+            Self::Simulated(disk, inode) => {
+                disk.read(|volume| Ok(volume.bytes(inode.number)?.len()))
+            }
         }
     }
 
@@ -223,7 +199,7 @@ impl DiskFile {
                 file.read_exact(bytes)
             }
             Self::Simulated(disk, inode) => disk.read(|volume| {
-                volume.bytes(*inode)?.get(offset..).unwrap_or_default().read_exact(bytes)
+                volume.bytes(inode.number)?.get(offset..).unwrap_or_default().read_exact(bytes)
             }),
         }
     }
@@ -235,32 +211,16 @@ impl DiskFile {
                 file.seek(SeekFrom::Start(offset as u64))?;
                 file.write_all(bytes)
             }
-            Self::Simulated(disk, inode) => disk.write(*inode, offset, bytes).await,
+            Self::Simulated(disk, inode) => disk.write(inode.number, offset, bytes).await,
         }
-    }
-
-    /// Fills an empty file, and syncs it in steps.
-    async fn write_synced(&mut self, parts: impl Iterator<Item: AsRef<[u8]>>) -> io::Result<()> {
-        let mut parts = parts.peekable();
-        let mut written = 0;
-        let mut next_sync = 0;
-        while let Some(part) = parts.next() {
-            self.write_at(written, part.as_ref()).await?;
-            written += part.as_ref().len();
-            if written >= next_sync || parts.peek().is_none() {
-                let started = Instant::now();
-                self.sync().await?;
-                let step = (started.elapsed().as_secs_f64() * TARGET_WRITE_RATE) as usize;
-                next_sync = written + step.min(SYNCED_AT_ONCE);
-            }
-        }
-        Ok(())
     }
 
     pub(crate) fn truncate(&mut self, size: usize) -> io::Result<()> {
         match self {
             Self::Real(file) => file.set_len(size as u64),
-            Self::Simulated(disk, inode) => disk.change(|volume| volume.truncate(*inode, size)),
+            Self::Simulated(disk, inode) => {
+                disk.change(|volume| volume.truncate(inode.number, size))
+            }
         }
     }
 
@@ -269,8 +229,47 @@ impl DiskFile {
     pub(crate) async fn sync(&mut self) -> io::Result<()> {
         match self {
             Self::Real(file) => file.sync_data(),
-            Self::Simulated(disk, inode) => disk.sync(*inode).await,
+            Self::Simulated(disk, inode) => disk.sync(inode.number).await,
         }
+    }
+}
+
+/// Fills a file, and syncs it in steps.
+#[derive(Debug)]
+pub(crate) struct FileWriter {
+    file: DiskFile,
+    written: usize,
+    synced: usize,
+    next_sync: usize,
+}
+
+impl FileWriter {
+    /// Begins with an empty file.
+    pub(crate) fn create(disk: &Disk, path: &Path) -> io::Result<Self> {
+        let mut file = disk.create(path)?;
+        file.truncate(0)?;
+        Ok(Self { file, written: 0, synced: 0, next_sync: 0 })
+    }
+
+    pub(crate) fn unsynced_bytes(&self) -> usize {
+        self.written - self.synced
+    }
+
+    /// All bytes are synced after the last part.
+    pub(crate) async fn append(&mut self, part: &[u8], is_last: bool) -> io::Result<()> {
+        if !part.is_empty() {
+            self.file.write_at(self.written, part).await?;
+            self.written += part.len();
+        }
+
+        if self.unsynced_bytes() > 0 && (self.written >= self.next_sync || is_last) {
+            let started = Instant::now();
+            self.file.sync().await?;
+            let step = (started.elapsed().as_secs_f64() * TARGET_WRITE_RATE) as usize;
+            self.synced = self.written;
+            self.next_sync = self.written + step.min(SYNCED_AT_ONCE);
+        }
+        Ok(())
     }
 }
 

@@ -11,7 +11,7 @@ use tokio::{sync::watch, time::sleep};
 
 use super::{
     SECTOR,
-    volume::{Inode, Volume},
+    volume::{Inode, OpenInode, Volume},
 };
 use crate::{system::random::Random, util::sync::Mutex};
 
@@ -85,7 +85,7 @@ impl SimDisk {
         }
     }
 
-    pub(super) fn create(&self, path: &Path) -> io::Result<Inode> {
+    pub(super) fn create(&self, path: &Path) -> io::Result<OpenInode> {
         let is_full = *self.condition.borrow() == DiskCondition::Full;
         self.change(|volume| match volume.open(path) {
             Err(_) if is_full => Err(ErrorKind::StorageFull.into()),

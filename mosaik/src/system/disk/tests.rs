@@ -86,11 +86,18 @@ async fn replaced_file_is_old_or_new_after_a_power_cut_at_any_time() {
 
 #[tokio::test(start_paused = true)]
 async fn large_file_is_synced_in_smaller_steps_on_a_faster_disk() {
-    let bytes = vec![2; 6 * WRITTEN_AT_ONCE + 1];
-    // The first sync is always fast, and the last is the directory's.
-    for (extra_ms, syncs) in [(0, 8), (1000, 4)] {
+    const PART_BYTES: usize = 1 << 20;
+    let bytes = vec![2; 6 * PART_BYTES + 1];
+    // The first sync is always fast.
+    for (extra_ms, syncs) in [(0, 7), (1000, 3)] {
         let (simulated, disk, _) = disk_with_file(1).await;
-        let mut write = Box::pin(disk.replace(FILE.as_ref(), &bytes, || Ok(())));
+        let mut write = Box::pin(async {
+            let mut writer = FileWriter::create(&disk, FILE.as_ref())?;
+            for part in bytes.chunks(PART_BYTES) {
+                writer.append(part, part.len() < PART_BYTES).await?;
+            }
+            io::Result::Ok(())
+        });
         let mut waits = 0;
         let counted = std::future::poll_fn(|cx| {
             let poll = write.poll_unpin(cx);

@@ -5,12 +5,20 @@ use std::{
     io::{self, ErrorKind},
     mem,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 use super::SECTOR;
 use crate::system::random::Random;
 
 pub(crate) type Inode = u64;
+
+/// A file that a program has open. It stays readable after its removal.
+#[derive(Debug)]
+pub(crate) struct OpenInode {
+    pub(super) number: Inode,
+    _handle: Arc<()>,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum DirectoryEntry {
@@ -40,6 +48,7 @@ struct CachedFile {
     dirty: BTreeSet<usize>,
     /// The smallest size to which the file was truncated since the last sync.
     truncated: Option<usize>,
+    handles: Arc<()>,
 }
 
 impl CachedFile {
@@ -61,7 +70,13 @@ impl CachedFile {
 }
 
 impl Volume {
-    pub(super) fn open(&self, path: &Path) -> io::Result<Inode> {
+    pub(super) fn open(&self, path: &Path) -> io::Result<OpenInode> {
+        let number = self.find(path)?;
+        let file = self.files.get(&number).ok_or(ErrorKind::NotFound)?;
+        Ok(OpenInode { number, _handle: file.handles.clone() })
+    }
+
+    fn find(&self, path: &Path) -> io::Result<Inode> {
         match self.entries.get(path) {
             Some(DirectoryEntry::File(inode)) => Ok(*inode),
             Some(DirectoryEntry::Directory) => Err(ErrorKind::IsADirectory.into()),
@@ -78,12 +93,12 @@ impl Volume {
         Ok(&self.files.get(&inode).ok_or(ErrorKind::NotFound)?.cached)
     }
 
-    pub(super) fn create(&mut self, path: &Path) -> io::Result<Inode> {
+    pub(super) fn create(&mut self, path: &Path) -> io::Result<OpenInode> {
         self.check_directory(path.parent().unwrap_or(path))?;
         self.last_inode += 1;
         self.files.insert(self.last_inode, CachedFile::default());
         self.change_entries(vec![(path.to_owned(), Some(DirectoryEntry::File(self.last_inode)))]);
-        Ok(self.last_inode)
+        self.open(path)
     }
 
     /// Creates a directory and those above it, and returns its path.
@@ -98,7 +113,7 @@ impl Volume {
 
     /// Moves a file, or removes it.
     pub(super) fn rename(&mut self, from: &Path, to: Option<&Path>) -> io::Result<()> {
-        let file = DirectoryEntry::File(self.open(from)?);
+        let file = DirectoryEntry::File(self.find(from)?);
         let added = to.map(|to| (to.to_owned(), Some(file)));
         self.change_entries([(from.to_owned(), None)].into_iter().chain(added).collect());
         Ok(())
@@ -210,11 +225,13 @@ impl Volume {
         self.unsynced_changes.push(change);
     }
 
-    /// Drops the files that no entry names, even after a power cut.
+    /// Drops the files that no entry names, even after a power cut, and that are not open.
     fn free_unlinked(&mut self) {
         let unsynced = self.unsynced_changes.iter().flatten().filter_map(|(_, entry)| *entry);
         let entries: Vec<_> = self.synced_entries.values().copied().chain(unsynced).collect();
-        self.files.retain(|inode, _| entries.contains(&DirectoryEntry::File(*inode)));
+        self.files.retain(|inode, file| {
+            entries.contains(&DirectoryEntry::File(*inode)) || Arc::strong_count(&file.handles) > 1
+        });
     }
 }
 

@@ -74,6 +74,19 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
                 #other_half::restore(bytes)
             }
 
+            fn snapshot_into(
+                &self,
+                #asked: &mut #private::groups::SnapshotWriter<'_>,
+            ) -> #private::core::result::Result<(), #private::EncodeError> {
+                #other_half::__snapshot_into(self, #asked)
+            }
+
+            fn restore_from(
+                #asked: &mut #private::groups::SnapshotReader<'_>,
+            ) -> #private::core::result::Result<Self, #private::DecodeError> {
+                #other_half::__restore_from(#asked)
+            }
+
             fn digest(
                 &self,
             ) -> #private::core::result::Result<#private::Digest, #private::EncodeError> {

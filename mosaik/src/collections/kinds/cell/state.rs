@@ -24,6 +24,7 @@ use crate::{
     },
     groups::member::content::RowCommand,
     schema::{DecodeError, Schema, checked_schema_of},
+    util::blob::BlobSlice,
 };
 
 /// The contents of a cell at one version: a plain value that is cheap to clone.
@@ -125,8 +126,8 @@ impl<T: Value> CollectionKind for CellKind<T> {
         state.encode(out.buffer());
     }
 
-    fn decode(bytes: &[u8]) -> Result<CellState<T>, DecodeError> {
-        CellState::decode(bytes)
+    fn decode(bytes: BlobSlice<'_>) -> Result<CellState<T>, DecodeError> {
+        CellState::decode(&bytes.to_cow().map_err(DecodeError::of_io)?)
             .map_err(|Malformed| serde::de::Error::custom("neither a value nor none"))
     }
 

@@ -26,7 +26,7 @@ use crate::{
         },
         types::{
             value::Key,
-            wire::{CommandReader, Malformed, put_bytes, put_number},
+            wire::{CommandReader, Malformed, StateReader, put_bytes, put_number},
         },
     },
     groups::{
@@ -35,6 +35,7 @@ use crate::{
         services::clients::{wait_for_news, wait_until_current},
     },
     schema::{self, DecodeError, Schema, checked_schema_of, sealed},
+    util::blob::BlobSlice,
 };
 
 /// The most waiters for one key. A further one is refused.
@@ -432,14 +433,14 @@ impl<K: Key> CollectionKind for LockKind<K> {
         }
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self::State, DecodeError> {
+    fn decode(bytes: BlobSlice<'_>) -> Result<Self::State, DecodeError> {
         let refused = |Malformed| DecodeError::custom("no locks");
-        let mut input = CommandReader(bytes);
-        let mut state =
-            LockState { last_token: input.number().map_err(refused)?, ..LockState::default() };
+        let mut input = StateReader::new(bytes);
+        let last_token = input.take(|input| input.number()).map_err(refused)?;
+        let mut state = LockState { last_token, ..LockState::default() };
 
         while !input.is_empty() {
-            state.take_lock(&mut input).map_err(refused)?;
+            input.take(|input| state.take_lock(input)).map_err(refused)?;
         }
         Ok(state)
     }

@@ -9,13 +9,13 @@ use super::Map;
 use crate::{
     collections::CollectionConfig,
     groups::tests::{nodes, within},
-    util::rope::Rope,
+    util::blob::{Blob, BlobSlice},
 };
 
 type Blobs<const IS_WRITER: bool = true> = Map<u32, Bytes, IS_WRITER>;
 
 /// Returns a member's latest snapshot, and the Raft index after it.
-fn snapshot<const IS_WRITER: bool>(map: &Blobs<IS_WRITER>) -> (Rope, u64) {
+fn snapshot<const IS_WRITER: bool>(map: &Blobs<IS_WRITER>) -> (Blob, u64) {
     let snapshot = map.port.store().member().node().unwrap().export_snapshot();
     (snapshot.bytes, snapshot.next)
 }
@@ -39,8 +39,8 @@ async fn late_reader_loads_the_state_and_frees_its_snapshot() {
     within(20, reader.when().online()).await;
     assert_eq!(reader.len(), 128);
 
-    // A received snapshot has no shared piece, so its head is all of it.
-    let is_shared = |bytes: Rope| bytes.len() >= bytes.head().len() + (8 << 20);
+    // A received snapshot has no shared piece.
+    let is_shared = |bytes: Blob| matches!((&bytes).into(), BlobSlice::Parts(..));
     within(20, async {
         while !is_shared(snapshot(&reader).0) {
             sleep(Duration::from_millis(10)).await;

@@ -21,6 +21,7 @@ use crate::{
     groups::member::content::RowCommand,
     id::PeerId,
     schema::{DecodeError, Schema, checked_schema_of},
+    util::blob::BlobSlice,
 };
 
 /// The contents of a map at one version: a plain value that is cheap to clone.
@@ -140,7 +141,7 @@ impl<K: Key, V: Value> CollectionKind for MapKind<K, V> {
         state.0.encode(out);
     }
 
-    fn decode(bytes: &[u8]) -> Result<MapState<K, V>, DecodeError> {
+    fn decode(bytes: BlobSlice<'_>) -> Result<MapState<K, V>, DecodeError> {
         EntryTable::decode(bytes).map(MapState)
     }
 

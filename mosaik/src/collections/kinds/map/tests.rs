@@ -290,6 +290,6 @@ proptest! {
 
     #[test]
     fn decoding_arbitrary_bytes_does_not_panic(bytes: Vec<u8>) {
-        let _ = MapKind::<String, u16>::decode(&bytes);
+        let _ = MapKind::<String, u16>::decode((&bytes).into());
     }
 }

@@ -20,6 +20,7 @@ use crate::{
     },
     groups::member::content::RowCommand,
     schema::{DecodeError, Schema},
+    util::blob::BlobSlice,
 };
 
 /// The contents of a `Once` at one version: a plain value that is cheap to clone.
@@ -124,7 +125,7 @@ impl<T: Value> CollectionKind for OnceKind<T> {
         state.0.encode(out.buffer());
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self::State, DecodeError> {
+    fn decode(bytes: BlobSlice<'_>) -> Result<Self::State, DecodeError> {
         CellKind::decode(bytes).map(OnceState)
     }
 

@@ -145,7 +145,7 @@ proptest! {
 
     #[test]
     fn accepted_snapshots_encode_to_the_same_bytes(bytes in vec(prop_oneof![0_u8..3, any::<u8>()], 0..9)) {
-        if let Ok(state) = OnceKind::<String>::decode(&bytes) {
+        if let Ok(state) = OnceKind::<String>::decode((&bytes).into()) {
             prop_assert_eq!(&encoded::<OnceKind<String>>(&state)[..], &bytes);
         }
     }

@@ -20,10 +20,11 @@ use crate::{
             scratch::with_encoded,
             slot::Keyed,
             value::{Key, OrderedKey, Value},
-            wire::CommandReader,
+            wire::StateReader,
         },
     },
     schema::DecodeError,
+    util::blob::BlobSlice,
 };
 
 pub(super) type Order<P, K, V> = OrdMap<QueuePosition<P>, Arc<QueueEntry<P, K, V>>>;
@@ -175,18 +176,18 @@ impl<P: OrderedKey, K: Key, V: Value> Entries<P, K, V> {
     /// Appends the entries in order.
     pub(super) fn encode(&self, out: &mut dyn StateWriter) {
         for entry in self.iter() {
-            out.put_stored(entry.encoded(), 0);
+            entry.encoded().put(out, 0);
             out.end_entry();
         }
     }
 
-    pub(super) fn decode(bytes: &[u8], capacity: u64) -> Result<Self, DecodeError> {
+    pub(super) fn decode(bytes: BlobSlice<'_>, capacity: u64) -> Result<Self, DecodeError> {
         let refused = || -> DecodeError { serde::de::Error::custom("no entries of a queue") };
         let mut entries = Self::default();
-        let mut input = CommandReader(bytes);
+        let mut input = StateReader::new(bytes);
 
         while !input.is_empty() {
-            let entry = QueueEntry::take(&mut input).map_err(|_| refused())?;
+            let entry = input.take(QueueEntry::take).map_err(|_| refused())?;
             entries.put(entry, &mut |_| {});
         }
 

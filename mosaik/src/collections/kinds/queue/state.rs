@@ -25,6 +25,7 @@ use crate::{
     },
     groups::member::content::RowCommand,
     schema::{DecodeError, Schema, checked_schema_of},
+    util::blob::BlobSlice,
 };
 
 /// The contents of a queue at one version: a plain value that is cheap to clone.
@@ -176,7 +177,7 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> CollectionKind for QueueKi
         state.0.encode(out);
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self::State, DecodeError> {
+    fn decode(bytes: BlobSlice<'_>) -> Result<Self::State, DecodeError> {
         Entries::decode(bytes, CAP).map(QueueState)
     }
 

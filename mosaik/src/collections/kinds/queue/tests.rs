@@ -420,7 +420,7 @@ proptest! {
 
     #[test]
     fn decoding_arbitrary_bytes_does_not_panic(bytes: Vec<u8>) {
-        let _ = QueueKind::<i32, String, u16, 2>::decode(&bytes);
+        let _ = QueueKind::<i32, String, u16, 2>::decode((&bytes).into());
     }
 }
 
@@ -429,8 +429,8 @@ fn a_snapshot_of_more_than_the_bound_is_refused() {
     let mut large = Queue::<3>::new();
     let all = (0..3).map(|at| (at, at.to_string(), 0)).collect();
     large.run(encode(&Command::Extend(all)).bytes()).unwrap();
-    assert!(QueueKind::<i32, String, u16, 3>::decode(&large.encoded()).is_ok());
-    assert!(QueueKind::<i32, String, u16, 2>::decode(&large.encoded()).is_err());
+    assert!(QueueKind::<i32, String, u16, 3>::decode((&large.encoded()).into()).is_ok());
+    assert!(QueueKind::<i32, String, u16, 2>::decode((&large.encoded()).into()).is_err());
 }
 
 #[test]

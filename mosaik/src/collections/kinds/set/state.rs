@@ -17,6 +17,7 @@ use crate::{
     groups::member::content::RowCommand,
     id::PeerId,
     schema::{DecodeError, Schema, checked_schema_of},
+    util::blob::BlobSlice,
 };
 
 /// The contents of a set at one version: a plain value that is cheap to clone.
@@ -124,7 +125,7 @@ impl<T: Key> CollectionKind for SetKind<T> {
         state.0.encode(out);
     }
 
-    fn decode(bytes: &[u8]) -> Result<SetState<T>, DecodeError> {
+    fn decode(bytes: BlobSlice<'_>) -> Result<SetState<T>, DecodeError> {
         EntryTable::decode(bytes).map(SetState)
     }
 

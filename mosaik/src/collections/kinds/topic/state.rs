@@ -16,7 +16,7 @@ use crate::{
         },
         types::{
             value::Value,
-            wire::{CommandReader, Malformed, number_len, put_bytes, put_number},
+            wire::{Malformed, StateReader, number_len, put_bytes, put_number},
         },
     },
     groups::{
@@ -26,6 +26,7 @@ use crate::{
         services::outbox::{OutboxItem, OutboxSource},
     },
     schema::{self, DecodeError, Schema, checked_schema_of},
+    util::blob::BlobSlice,
 };
 
 /// Opcodes: the first byte of a command. The other one is [`OF_SUBSCRIBER`].
@@ -203,15 +204,16 @@ impl<T: Value> CollectionKind for TopicKind<T> {
         }
     }
 
-    fn decode(bytes: &[u8]) -> Result<Self::State, DecodeError> {
+    fn decode(bytes: BlobSlice<'_>) -> Result<Self::State, DecodeError> {
         let refused = |Malformed| DecodeError::custom("no topic");
-        let mut input = CommandReader(bytes);
-        let head: Outbox<u8> = schema::decode(input.bytes().map_err(refused)?)?;
+        let mut input = StateReader::new(bytes);
+        let head = input.take(|input| input.bytes().map(schema::decode::<Outbox<u8>>));
+        let head = head.map_err(refused)??;
 
         let mut state = TopicState { outbox: head.without_items(), bytes: 0 };
         while !input.is_empty() {
-            let time_us = input.number().map_err(refused)?;
-            let element = input.bytes().and_then(Element::decode).map_err(refused)?;
+            let item = input.take(|input| Ok((input.number()?, Element::decode(input.bytes()?)?)));
+            let (time_us, element) = item.map_err(refused)?;
             state.push(time_us, TopicItem(element));
         }
         Ok(state)

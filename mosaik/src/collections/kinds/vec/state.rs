@@ -15,11 +15,12 @@ use crate::{
         },
         types::{
             value::Value,
-            wire::{CommandReader, Malformed},
+            wire::{Malformed, StateReader},
         },
     },
     groups::member::content::RowCommand,
     schema::{DecodeError, Schema, checked_schema_of},
+    util::blob::BlobSlice,
 };
 
 /// The contents of a vector at one version: a plain value that is cheap to clone.
@@ -179,13 +180,13 @@ impl<T: Value> CollectionKind for VecKind<T> {
         }
     }
 
-    fn decode(bytes: &[u8]) -> Result<VecState<T>, DecodeError> {
+    fn decode(bytes: BlobSlice<'_>) -> Result<VecState<T>, DecodeError> {
         let refused = |Malformed| -> DecodeError { serde::de::Error::custom("no elements") };
         let mut state = VecState::default();
-        let mut input = CommandReader(bytes);
+        let mut input = StateReader::new(bytes);
 
         while !input.is_empty() {
-            let element = input.bytes().and_then(Element::decode).map_err(refused)?;
+            let element = input.take(|input| Element::decode(input.bytes()?)).map_err(refused)?;
             state.elements.push_back(element);
         }
 

@@ -276,7 +276,7 @@ proptest! {
 
     #[test]
     fn accepted_snapshots_encode_to_the_same_bytes(bytes in vec(prop_oneof![0_u8..4, any::<u8>()], 0..30)) {
-        if let Ok(state) = VecKind::<String>::decode(&bytes) {
+        if let Ok(state) = VecKind::<String>::decode((&bytes).into()) {
             prop_assert_eq!(&encoded::<VecKind<String>>(&state)[..], &bytes);
         }
     }

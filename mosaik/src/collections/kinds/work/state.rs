@@ -21,12 +21,13 @@ use crate::{
         },
         types::{
             value::Value,
-            wire::{CommandReader, Malformed, number_len, put_number},
+            wire::{Malformed, StateReader, number_len, put_number},
         },
     },
     groups::member::content::RowCommand,
     id::PeerId,
     schema::{DecodeError, Schema, checked_schema_of},
+    util::blob::BlobSlice,
 };
 
 /// The contents of a work queue at one version: a plain value that is cheap to clone.
@@ -161,9 +162,9 @@ impl<T: Value> CollectionKind for WorkKind<T> {
         }
     }
 
-    fn decode(bytes: &[u8]) -> Result<WorkState<T>, DecodeError> {
+    fn decode(bytes: BlobSlice<'_>) -> Result<WorkState<T>, DecodeError> {
         let refused = |Malformed| serde::de::Error::custom("no work queue");
-        WorkState::read(CommandReader(bytes)).map_err(refused)
+        WorkState::read(StateReader::new(bytes)).map_err(refused)
     }
 
     fn event_bytes(event: &WorkEvent<T>) -> usize {
@@ -375,17 +376,17 @@ impl<T> WorkState<T> {
 }
 
 impl<T: Value> WorkState<T> {
-    fn read(mut input: CommandReader<'_>) -> Result<Self, Malformed> {
-        let next = input.number()?;
+    fn read(mut input: StateReader<'_>) -> Result<Self, Malformed> {
+        let next = input.take(|input| input.number())?;
         let mut state = Self { next, ..Self::default() };
 
         while !input.is_empty() {
-            let id = input.number()?;
+            let id = input.take(|input| input.number())?;
             let is_new = state.jobs.get_max().is_none_or(|(last, _)| *last < id);
             if id >= next || !is_new {
                 return Err(Malformed);
             }
-            state.set(id, Some(JobEntry::take(id, &mut input)?));
+            state.set(id, Some(input.take(|input| JobEntry::take(id, input))?));
         }
         Ok(state)
     }

@@ -1,8 +1,12 @@
 //! The format of a backup, as `contributing/formats.md` describes it.
 
-use std::{io::ErrorKind, sync::Arc};
+use std::{
+    io::{self, ErrorKind},
+    sync::Arc,
+};
 
 use bytes::{Buf, BufMut, Bytes};
+use futures::{StreamExt, TryStreamExt, stream};
 use tokio::io::{AsyncRead, AsyncReadExt};
 
 use crate::{
@@ -11,6 +15,7 @@ use crate::{
             format::{Format, description::MachineFormat},
             state::LogPayload,
         },
+        storage::{ContentReader, EntryContent, Spool},
         types::{
             config::MAX_TRANSFER_BYTES,
             error::backup::BackupError,
@@ -18,6 +23,7 @@ use crate::{
         },
     },
     id::UniqueId,
+    util::blob::{BlobReader, BlobSlice, ByteStream, Concatenation},
 };
 
 pub(super) const MAGIC: &[u8; 8] = b"mosaikBK";
@@ -29,13 +35,13 @@ const HEADER_BYTES: usize = 64;
 /// The bytes that are hashed between two yields to the runtime.
 const HASHED_AT_ONCE: usize = 1 << 20;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct BackupFile {
+#[derive(Debug)]
+pub(super) struct BackupFile<Body = Concatenation> {
     pub(super) machine: MachineFormat,
     /// Version 3 has it before the body, with the kind of the content.
     pub(super) format: Option<Arc<Format>>,
     pub(super) content: BackupContent,
-    pub(super) body: Bytes,
+    pub(super) body: Body,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,9 +55,8 @@ pub(super) enum BackupContent {
 
 type LogEntries = Vec<(Term, LogPayload)>;
 
-impl BackupFile {
-    /// Returns the header, the body and the checksum.
-    pub(super) async fn encode(&self) -> [Bytes; 3] {
+impl BackupFile<ByteStream> {
+    pub(super) fn encode(self) -> ByteStream {
         let (kind, index) = match self.content {
             BackupContent::State(index) => (1, index),
             BackupContent::Log => (2, Index::zero()),
@@ -69,35 +74,51 @@ impl BackupFile {
         header.put_u32_le(self.machine.version);
         header.put_slice(self.machine.schema.as_bytes());
         header.put_u64_le(index.0);
-        header.put_u64_le((prefix.len() + self.body.len()) as u64);
+        header.put_u64_le((prefix.len() + self.body.len) as u64);
         header.put_slice(&prefix);
-        BackupFrame::encode(header, self.body.clone()).await
+        BackupFrame::encode(header, self.body)
+    }
+}
+
+impl BackupFile {
+    /// Returns the body for [`BackupContent::Log`]. Polling it blocks if entries are evicted.
+    pub(super) fn encode_log(
+        snapshot: ByteStream,
+        entries: Vec<(Term, EntryContent)>,
+    ) -> ByteStream {
+        let head = |term: Term, len: usize| [term.0, len as u64].map(u64::to_le_bytes).concat();
+        let len = entries.iter().map(|(_, content)| 2 * size_of::<u64>() + content.len()).sum();
+
+        let mut reader = ContentReader::default();
+        let parts = entries.into_iter().flat_map(move |(term, content)| {
+            let bytes = reader.read(&content).map_err(io::Error::other);
+            [Ok(head(term, content.len()).into()), bytes]
+        });
+        let entries = ByteStream { len, parts: stream::iter(parts).boxed() };
+        ByteStream::from(head(Term(0), snapshot.len)).chain(snapshot).chain(entries)
     }
 
-    /// Returns the body for [`BackupContent::Log`].
-    pub(super) fn encode_log(snapshot: Option<&[u8]>, entries: &[(Term, LogPayload)]) -> Bytes {
-        let mut body = Vec::new();
-        let entries = entries.iter().map(|(term, entry)| (term.0, &entry.0[..]));
-        for (term, part) in [(0, snapshot.unwrap_or_default())].into_iter().chain(entries) {
-            body.put_u64_le(term);
-            body.put_u64_le(part.len() as u64);
-            body.put_slice(part);
-        }
-        body.into()
-    }
+    /// Returns the snapshot, which may be empty, and the entries. It may block.
+    pub(super) fn decode_log(
+        body: BlobSlice<'_>,
+    ) -> Result<(BlobSlice<'_>, LogEntries), BackupError> {
+        let malformed = || BackupError::Damaged("its log is malformed");
+        let after_term = body.split_at(size_of::<u64>()).1;
+        let (snapshot, rest) = after_term.split_section()?.ok_or_else(malformed)?;
 
-    pub(super) fn decode_log(mut body: Bytes) -> Option<(Option<Bytes>, LogEntries)> {
-        let (_, snapshot) = take_part(&mut body)?;
-
+        let mut reader = BlobReader::new(rest);
         let mut entries = Vec::new();
-        while !body.is_empty() {
-            let (term, content) = take_part(&mut body)?;
-            entries.push((term, LogPayload(content)));
+        while !reader.is_empty() {
+            let mut head = reader.take(2 * size_of::<u64>())?.ok_or_else(malformed)?;
+            let term = Term(head.get_u64_le());
+            let length = usize::try_from(head.get_u64_le()).map_err(|_| malformed())?;
+            let content = reader.take(length)?.ok_or_else(malformed)?;
+            entries.push((term, LogPayload(Bytes::copy_from_slice(content))));
         }
-        Some(((!snapshot.is_empty()).then_some(snapshot), entries))
+        Ok((snapshot, entries))
     }
 
-    /// Decodes a frame of a plain backup.
+    /// Decodes a frame of a plain backup. It may block.
     pub(super) fn decode(frame: BackupFrame) -> Result<Self, BackupError> {
         let found = frame.version();
         let mut fields = &frame.header[MAGIC.len() + 4..];
@@ -107,15 +128,17 @@ impl BackupFile {
         let index = Index(fields.get_u64_le());
 
         let machine = MachineFormat { version, schema: UniqueId::from_bytes(schema) };
-        let mut body = frame.body;
+        let mut reader = BlobReader::new(frame.body.slice());
         let (kind, format) = if found == VERSION {
-            let prefix = take_format(&mut body).filter(|(_, format)| format.machine == machine);
+            let prefix = take_format(&mut reader)?.filter(|(_, format)| format.machine == machine);
             let (kind, format) = prefix.ok_or(BackupError::Damaged("its types are malformed"))?;
             (u32::from(kind), Some(format))
         } else {
             (found, None)
         };
 
+        let range = frame.body.len() - reader.len()..frame.body.len();
+        let body = frame.body.into_range(range);
         let content = if kind == 1 { BackupContent::State(index) } else { BackupContent::Log };
         Ok(Self { machine, format, content, body })
     }
@@ -125,19 +148,32 @@ impl BackupFile {
 #[derive(Debug)]
 pub(super) struct BackupFrame {
     pub(super) header: [u8; HEADER_BYTES],
-    pub(super) body: Bytes,
+    pub(super) body: Concatenation,
 }
 
 impl BackupFrame {
     /// Returns the header, the body and the checksum.
-    pub(super) async fn encode(header: Vec<u8>, body: Bytes) -> [Bytes; 3] {
-        let checksum = checksum(&header, &body).await;
-        [header.into(), body, checksum.to_vec().into()]
+    pub(super) fn encode(header: Vec<u8>, body: ByteStream) -> ByteStream {
+        let file = ByteStream::from(header).chain(body);
+        let len = file.len + blake3::OUT_LEN;
+
+        let start = Some((file.in_chunks(HASHED_AT_ONCE), Box::new(blake3::Hasher::new())));
+        let parts = stream::try_unfold(start, |state| async move {
+            let Some((mut chunks, mut hasher)) = state else { return Ok(None) };
+            let Some(chunk) = chunks.try_next().await? else {
+                return Ok(Some((Bytes::copy_from_slice(hasher.finalize().as_bytes()), None)));
+            };
+            hasher.update(&chunk);
+            tokio::task::yield_now().await;
+            Ok(Some((chunk, Some((chunks, hasher)))))
+        });
+        ByteStream { len, parts: parts.boxed() }
     }
 
     pub(super) async fn read(
         mut reader: impl AsyncRead + Unpin,
         limit: u64,
+        mut body: Spool,
     ) -> Result<Self, BackupError> {
         let header: [u8; HEADER_BYTES] = read_array(&mut reader).await?;
         check_version(&header, ENCRYPTED_VERSION)?;
@@ -148,22 +184,33 @@ impl BackupFrame {
         }
         check_size(length, limit)?;
 
-        let mut body = Vec::new();
-        (&mut reader).take(length).read_to_end(&mut body).await?;
-        if read_array(&mut reader).await? != checksum(&header, &body).await {
+        let mut hasher = Box::new(blake3::Hasher::new());
+        hasher.update(&header);
+        let mut content = (&mut reader).take(length);
+        let mut chunk = Vec::with_capacity(HASHED_AT_ONCE.min(length as usize + 1));
+        while content.read_buf(&mut chunk).await? > 0 {
+            hasher.update(&chunk);
+            body.write(&chunk).await.map_err(io::Error::other)?;
+            chunk.clear();
+            tokio::task::yield_now().await;
+        }
+
+        if read_array(&mut reader).await? != *hasher.finalize().as_bytes() {
             return Err(BackupError::Damaged("its checksum is wrong"));
         }
-        Ok(Self { header, body: body.into() })
+        Ok(Self { header, body: body.finish().await.map_err(io::Error::other)?.into() })
     }
 
-    /// Splits a plain backup without verifying its checksum, since its decryption has proved it whole.
-    pub(super) fn of_decrypted(file: Bytes) -> Result<Self, BackupError> {
+    /// Splits a plain backup without verifying its checksum, since its decryption has proved it whole. It may
+    /// block.
+    pub(super) fn of_decrypted(file: Concatenation) -> Result<Self, BackupError> {
         let cut_off = || BackupError::Damaged("it is cut off");
-        let (header, rest) = file.split_first_chunk().ok_or_else(cut_off)?;
-        check_version(header, VERSION)?;
+        let header = file.slice().range(0..HEADER_BYTES).to_cow()?;
+        let header = *header.first_chunk().ok_or_else(cut_off)?;
+        check_version(&header, VERSION)?;
 
-        let (body, _) = rest.split_last_chunk::<{ blake3::OUT_LEN }>().ok_or_else(cut_off)?;
-        Ok(Self { header: *header, body: file.slice_ref(body) })
+        let end = file.len().checked_sub(blake3::OUT_LEN).filter(|end| *end >= HEADER_BYTES);
+        Ok(Self { header, body: file.into_range(HEADER_BYTES..end.ok_or_else(cut_off)?) })
     }
 
     pub(super) fn version(&self) -> u32 {
@@ -188,20 +235,11 @@ pub(super) fn check_size(bytes: u64, limit: u64) -> Result<(), BackupError> {
     Ok(())
 }
 
-/// Takes the snapshot or the next entry from the body of a log.
-fn take_part(body: &mut Bytes) -> Option<(Term, Bytes)> {
-    let term = body.try_get_u64_le().ok()?;
-    let length = body.try_get_u64_le().ok()?;
-    let length = usize::try_from(length).ok().filter(|length| *length <= body.len())?;
-    Some((Term(term), body.split_to(length)))
-}
-
-fn take_format(body: &mut Bytes) -> Option<(u8, Arc<Format>)> {
-    let kind = body.try_get_u8().ok().filter(|kind| matches!(*kind, 1 | 2))?;
-    let length = body.try_get_u32_le().ok()? as usize;
-    let format = Format::decode(body.get(..length)?)?;
-    body.advance(length);
-    Some((kind, format))
+/// Returns the kind of the content and the format, or `None` if they are malformed.
+fn take_format(body: &mut BlobReader<'_>) -> io::Result<Option<(u8, Arc<Format>)>> {
+    let Some(&[kind @ (1 | 2), a, b, c, d]) = body.take(5)? else { return Ok(None) };
+    let format = body.take(u32::from_le_bytes([a, b, c, d]) as usize)?.and_then(Format::decode);
+    Ok(format.map(|format| (kind, format)))
 }
 
 async fn read_array<const N: usize>(
@@ -217,52 +255,48 @@ async fn read_array<const N: usize>(
     }
 }
 
-async fn checksum(header: &[u8], state: &[u8]) -> [u8; 32] {
-    let mut hasher = blake3::Hasher::new();
-    hasher.update(header);
-    for chunk in state.chunks(HASHED_AT_ONCE) {
-        hasher.update(chunk);
-        tokio::task::yield_now().await;
-    }
-    hasher.finalize().into()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::groups::storage::SpoolPurpose;
 
-    #[test]
-    fn log_is_decoded_only_at_the_end_of_an_entry() {
+    #[tokio::test]
+    async fn log_is_decoded_only_at_the_end_of_an_entry() {
         let entries = vec![(Term(3), LogPayload("entry".into()))];
-        for snapshot in [None, Some(Bytes::from("snapshot"))] {
-            let body = BackupFile::encode_log(snapshot.as_deref(), &entries);
+        for snapshot in [&b""[..], b"snapshot"] {
+            let stored = vec![(Term(3), EntryContent::Kept("entry".into()))];
+            let body = BackupFile::encode_log(snapshot.to_vec().into(), stored).concat().await;
             let decoded: Vec<_> = (0..=body.len())
-                .filter_map(|end| BackupFile::decode_log(body.slice(..end)))
+                .filter_map(|end| BackupFile::decode_log(body[..end].into()).ok())
+                .map(|(snapshot, entries)| (snapshot.to_cow().unwrap(), entries))
                 .collect();
-            assert_eq!(decoded, [(snapshot.clone(), Vec::new()), (snapshot, entries.clone())]);
+            assert_eq!(
+                decoded,
+                [(snapshot.into(), Vec::new()), (snapshot.into(), entries.clone())]
+            );
         }
+    }
+
+    async fn read(bytes: &[u8]) -> Result<BackupFrame, BackupError> {
+        BackupFrame::read(bytes, MAX_TRANSFER_BYTES, Spool::new(None, SpoolPurpose::Scratch)).await
     }
 
     #[tokio::test]
     async fn any_changed_or_missing_byte_is_refused() {
         let machine = MachineFormat { version: 3, schema: "schema".into() };
-        let file = BackupFile {
-            format: None,
-            machine,
-            content: BackupContent::State(Index(9)),
-            body: "the state".into(),
-        };
-        let bytes = file.encode().await.concat();
-        let frame = BackupFrame::read(&bytes[..], MAX_TRANSFER_BYTES).await.unwrap();
-        assert_eq!(BackupFile::decode(frame).unwrap(), file);
+        let content = BackupContent::State(Index(9));
+        let body = ByteStream::from(b"the state".to_vec());
+        let bytes = BackupFile { format: None, machine, content, body }.encode().concat().await;
+
+        let file = BackupFile::decode(read(&bytes).await.unwrap()).unwrap();
+        assert_eq!((file.machine, &file.format, file.content), (machine, &None, content));
+        assert_eq!(file.body.slice().to_cow().unwrap(), &b"the state"[..]);
+
         for at in 0..bytes.len() {
-            assert!(matches!(
-                BackupFrame::read(&bytes[..at], MAX_TRANSFER_BYTES).await,
-                Err(BackupError::Damaged(_))
-            ));
-            let mut changed = bytes.clone();
+            assert!(matches!(read(&bytes[..at]).await, Err(BackupError::Damaged(_))));
+            let mut changed = bytes.to_vec();
             changed[at] ^= 2;
-            match BackupFrame::read(&changed[..], MAX_TRANSFER_BYTES).await {
+            match read(&changed).await {
                 Err(BackupError::FormatVersion { supported: ENCRYPTED_VERSION, .. }) => {
                     assert!((8..12).contains(&at))
                 }

@@ -4,47 +4,53 @@ mod encrypted;
 mod file;
 #[cfg(feature = "cli")]
 pub(crate) mod offline;
+mod restore;
 mod verify;
 
-use std::{
-    fmt::Display,
-    sync::{Arc, OnceLock},
-};
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use futures::TryStreamExt;
 use tokio::{
-    io::{AsyncRead, AsyncWrite, AsyncWriteExt},
+    io::{AsyncWrite, AsyncWriteExt},
     time::timeout,
 };
 
+pub(crate) use self::restore::restore;
 use self::{
-    file::{BackupContent, BackupFile, BackupFrame, check_size},
+    file::{BackupContent, BackupFile},
     verify::verify_state,
 };
-use super::{proposer::log_backup_part, reads::catch_up_with_log, time_reset::continue_from};
-use crate::groups::{
-    Access, Consistency, Encryption, GroupCaller, GroupConfig, Index, MemberState, OperateError,
-    consensus::raft::{RaftNode, transmission_limit},
-    replica::{
-        format::{Format, LogFormats},
-        state::{self, LogTime, Replica, ServiceState, StartState, retained::apply_log},
+use super::reads::catch_up_with_log;
+use crate::{
+    groups::{
+        Access, Consistency, DiskStore, Encryption, GroupCaller, Index, MemberState,
+        consensus::raft::RaftNode,
+        replica::{format::Format, state},
+        types::error::backup::BackupError,
     },
-    types::error::backup::BackupError,
+    util::{
+        blob::{Blob, BlobSlice, ByteStream},
+        rope::RopeBuilder,
+    },
 };
 
 const NO_STATE: &str = "this member has no current state; try again";
 
-/// The encryption of a member's node. It is set when the member is created.
-#[derive(Default)]
-pub(crate) struct BackupEncryption(pub(crate) OnceLock<Encryption>);
+/// What the backups of a member need of its node.
+pub(crate) struct BackupContext {
+    pub(crate) encryption: Encryption,
+    /// Holds a backup while it is restored; `None` for a group in memory.
+    pub(crate) store: Option<DiskStore>,
+}
 
-fn encryption_of(core: &MemberState) -> &Encryption {
-    core.service::<BackupEncryption>().0.get().expect("it is set when the member is created")
+fn context_of(core: &MemberState) -> &BackupContext {
+    core.service::<OnceLock<BackupContext>>().get().expect("it is set when the member is created")
 }
 
 /// Returns false if a backup of the group would show the values of its zone.
 pub(crate) fn has_backups(core: &MemberState) -> bool {
-    core.config().zone.is_none() || encryption_of(core).protects_zones()
+    core.config().zone.is_none() || context_of(core).encryption.protects_zones()
 }
 
 pub(crate) async fn write(
@@ -52,19 +58,19 @@ pub(crate) async fn write(
     mut writer: impl AsyncWrite + Unpin,
     consistency: Consistency,
 ) -> Result<Index, BackupError> {
-    let (index, parts) = encode_backup(core, consistency).await?;
-    for part in parts {
+    let (index, mut backup) = encode_backup(core, consistency).await?;
+    while let Some(part) = backup.parts.try_next().await? {
         writer.write_all(&part).await?;
     }
     writer.flush().await?;
     Ok(index)
 }
 
-/// Returns the index of a new backup, and its bytes in three parts.
+/// Returns the index of a new backup, and its bytes. A member on disk reads them from a file of their own.
 pub(crate) async fn encode_backup(
     core: &Arc<MemberState>,
     consistency: Consistency,
-) -> Result<(Index, [Bytes; 3]), BackupError> {
+) -> Result<(Index, ByteStream), BackupError> {
     if !has_backups(core) {
         return Err(BackupError::InTrustZone);
     }
@@ -78,43 +84,82 @@ pub(crate) async fn encode_backup(
     let replacements = core.results().read(|state| state.confirmation.replacements());
     let snapshot = core.tasks().until_cancelled(encode_snapshot(core, consistency)).await;
     let snapshot = snapshot.ok_or(BackupError::GroupTerminated)??;
-    let (index, version, state, has_services) =
-        state::machine_state(&snapshot).map_err(|error| BackupError::State(error.to_string()))?;
+    let member = core.clone();
+    let bytes = snapshot.clone();
+    let summary = core.tasks().blocking("groups.backup", move || summarize(&member, &bytes)).await;
+    let SnapshotSummary { index, format, state_start, has_services } =
+        summary.ok_or(BackupError::GroupTerminated)?.map_err(BackupError::State)?;
     if consistency == Consistency::Strong && !(was_exact && core.serves(Access::OwnResults)) {
         verify_state(core, index, replacements).await?;
     }
 
     // Without a quorum, the state may still wait for its migration.
-    let format = format_of(core, &snapshot, version).ok_or(BackupError::Offline)?;
+    let format = format.ok_or(BackupError::Offline)?;
 
     // A local backup rescues what there is.
     if consistency == Consistency::Strong && !core.config().is_collection() {
-        check_readable(core, format.clone(), state.clone()).await?;
+        let member = core.clone();
+        let format = format.clone();
+        let bytes = snapshot.clone();
+        let check = move || unreadable_value(&member, format, &bytes, state_start);
+        if let Some(error) = core.tasks().blocking("groups.backup", check).await.flatten() {
+            return Err(unreadable(error));
+        }
     }
 
     // Deadlines and offsets need the time that the snapshot holds.
     let has_times = core.config().has_outbox
         || core.collection().is_some_and(|content| content.has_deadlines());
     let (content, body) = match has_services || has_times {
-        true => (BackupContent::Log, BackupFile::encode_log(Some(&snapshot), &[])),
-        false => (BackupContent::State(index), state),
+        true => (BackupContent::Log, BackupFile::encode_log(snapshot.stream(0), Vec::new())),
+        false => (BackupContent::State(index), snapshot.stream(state_start)),
     };
 
     let machine = format.machine;
-    let file = BackupFile { machine, format: Some(format), content, body }.encode().await;
+    let file = BackupFile { machine, format: Some(format), content, body }.encode();
     let binding = encrypted::binding(core.config());
-    Ok((index, encrypted::encrypt(file, encryption_of(core), binding).await))
+    Ok((index, encrypted::encrypt(file, &context_of(core).encryption, binding)))
+}
+
+/// What a backup needs to know of a snapshot.
+struct SnapshotSummary {
+    index: Index,
+    format: Option<Arc<Format>>,
+    /// The offset of the machine's part.
+    state_start: usize,
+    has_services: bool,
+}
+
+/// It may block.
+fn summarize(core: &GroupCaller, snapshot: &Blob) -> Result<SnapshotSummary, String> {
+    let (index, version, state, has_services) =
+        state::machine_state(snapshot.into()).map_err(|error| error.to_string())?;
+
+    let base = core.formats().log().map(|log| log.base);
+    let mut unlogged = base.into_iter().chain(core.config().formats.all().cloned());
+    let format = state::logged_format(snapshot.into())
+        .or_else(|| unlogged.find(|format| format.version() == version));
+    Ok(SnapshotSummary { index, format, state_start: snapshot.len() - state.len(), has_services })
+}
+
+/// Returns the machine's part of a snapshot in one piece. It may block.
+fn read_state(snapshot: &Blob, start: usize) -> Result<Bytes, String> {
+    let state = BlobSlice::from(snapshot).split_at(start).1.to_cow();
+    Ok(state.map_err(|error| error.to_string())?.into_owned().into())
 }
 
 /// Encodes the state of the Raft node, or for a weak backup that of a tailing reader.
 async fn encode_snapshot(
     core: &Arc<MemberState>,
     consistency: Consistency,
-) -> Result<Bytes, BackupError> {
+) -> Result<Blob, BackupError> {
     let encoded = if consistency != Consistency::Strong
         && let Some(frozen) = core.reader().freeze().await
     {
-        let encode = move || frozen.encode().map(|snapshot| snapshot.to_bytes());
+        let encode = move || {
+            let mut rope = RopeBuilder::default();
+            frozen.encode(&mut rope).map(|()| Blob::Memory(rope.finish()))
+        };
         core.tasks().blocking("groups.backup", encode).await
     } else {
         node_with(core, consistency).await?.encode_state().await
@@ -125,18 +170,22 @@ async fn encode_snapshot(
         .map_err(|error| BackupError::State(format!("the state cannot be encoded: {error}")))
 }
 
-/// Fails if this program's types cannot read a state in this format.
-async fn check_readable(
-    core: &GroupCaller,
+/// Names a value in a snapshot of this format that this program's types refuse. It may block.
+fn unreadable_value(
+    core: &MemberState,
     format: Arc<Format>,
-    state: Bytes,
-) -> Result<(), BackupError> {
-    let declared = core.config().formats.clone();
-    let check = move || declared.check_state(&declared.bind(&format).ok()?, &state).err();
-    match core.tasks().blocking("groups.backup", check).await.flatten() {
-        Some(error) => Err(unreadable(error)),
-        None => Ok(()),
+    snapshot: &Blob,
+    state_start: usize,
+) -> Option<String> {
+    let declared = &core.config().formats;
+    let binding = declared.bind(&format).ok()?;
+    let replica = core.replica_factory.get().map(|factory| factory().with_base(format));
+    if !declared.values_of(&binding).checks_state()
+        || replica.is_some_and(|replica| replica.passes_trial(snapshot.into()))
+    {
+        return None;
     }
+    read_state(snapshot, state_start).and_then(|state| declared.check_state(&binding, &state)).err()
 }
 
 /// Returns the encoded state in this program's types. A member that is offline returns its own copy.
@@ -153,10 +202,9 @@ pub(crate) async fn own_state(core: &Arc<MemberState>) -> Result<Bytes, String> 
 }
 
 /// Returns the state of a snapshot in this program's types. It runs the user's code, and may block.
-fn in_own_types(core: &GroupCaller, snapshot: &Bytes) -> Result<Bytes, String> {
-    let (_, version, state, _) =
-        state::machine_state(snapshot).map_err(|error| error.to_string())?;
-    let format = format_of(core, snapshot, version);
+fn in_own_types(core: &GroupCaller, snapshot: &Blob) -> Result<Bytes, String> {
+    let SnapshotSummary { format, state_start, .. } = summarize(core, snapshot)?;
+    let state = read_state(snapshot, state_start)?;
 
     let declared = &core.config().formats;
     let from = format.and_then(|format| declared.bind(&format).ok());
@@ -167,164 +215,6 @@ fn in_own_types(core: &GroupCaller, snapshot: &Bytes) -> Result<Bytes, String> {
 /// Fails while the group awaits its restore. Its backup would replace the file that it waits for.
 pub(crate) fn ensure_restored(core: &MemberState) -> Result<(), String> {
     core.refusal(Access::WeakRead).map_or(Ok(()), Err)
-}
-
-/// Returns the format of a snapshot of this version from the member's log.
-fn format_of(core: &GroupCaller, snapshot: &[u8], version: u32) -> Option<Arc<Format>> {
-    let base = core.formats().log().map(|log| log.base);
-    let mut unlogged = base.into_iter().chain(core.config().formats.all().cloned());
-    state::logged_format(snapshot).or_else(|| unlogged.find(|format| format.version() == version))
-}
-
-/// Returns a backup's state in the agreed format, and its time. It runs the user's code, and may block.
-fn convert(
-    core: &MemberState,
-    BackupFile { content, body, .. }: BackupFile,
-    mut format: Arc<Format>,
-    LogFormats { binding: to, generation, .. }: &LogFormats,
-) -> Result<(StartState, LogTime), BackupError> {
-    let replica =
-        || Ok::<_, BackupError>(core.replica_factory.get().ok_or(BackupError::GroupTerminated)?());
-    let (index, state, mut services, time) = match content {
-        BackupContent::State(index) => (index, body, ServiceState::default(), LogTime::default()),
-        BackupContent::Log => {
-            let applied = state_after(replica()?.with_base(format), body)?;
-            let state = applied.machine().encode().map_err(|error| log_error(&error))?;
-            format = applied.format().clone();
-            (applied.applied().index(), state, applied.services(), applied.log_time())
-        }
-    };
-
-    let declared = &core.config().formats;
-    if format.id() != to.agreed.id() {
-        services.keys.switch(&format, &to.agreed, declared);
-    }
-    let own = declared.own.id();
-    let state = if declared.own.has_hook && to.agreed.id() == own && format.id() != own {
-        replica()?.upgrade_state(&format, &state).map_err(|error| error.to_string())
-    } else {
-        let from = declared.bind(&format).expect("the format has been checked or applied");
-        declared.convert_state(state, &from, to)
-    };
-    let state = state.map_err(BackupError::State)?;
-
-    check_size(state.len() as u64, core.config().consensus().transfer_limit())?;
-    declared.check_state(to, &state).map_err(unreadable)?;
-    Ok((StartState::of_backup((index, state, services), to.agreed.version(), *generation), time))
-}
-
-/// A backup names a list even if the program that made it has read that as a set, and shows no sign of it.
-fn format_of_file(config: &GroupConfig, file: &BackupFile) -> Option<Arc<Format>> {
-    let named = file.format.as_ref()?;
-    match config.formats.find(file.machine) {
-        Some(own) if own.only_adds_sets_to(named) => {
-            tracing::warn!(group = %config.id.fmt_short(), "{} reads a stored list as a set; only the backup keeps its duplicates and order", config.title.name);
-            Some(own.clone())
-        }
-        _ => Some(named.clone()),
-    }
-}
-
-/// Restores a backup. `progress` gets the bytes that the group has committed, and their total.
-pub(crate) async fn restore(
-    core: &Arc<MemberState>,
-    reader: impl AsyncRead + Unpin,
-    progress: &(dyn Fn(usize, usize) + Sync),
-) -> Result<(), BackupError> {
-    if encryption_of(core).is_confidential && !has_backups(core) {
-        return Err(BackupError::InTrustZone);
-    }
-
-    let frame = BackupFrame::read(reader, core.config().consensus().transfer_limit()).await?;
-    restore_file(core, frame, progress).await
-}
-
-async fn restore_file(
-    core: &Arc<MemberState>,
-    frame: BackupFrame,
-    progress: &(dyn Fn(usize, usize) + Sync),
-) -> Result<(), BackupError> {
-    let member = core.clone();
-    let decode = move || {
-        let binding = encrypted::binding(member.config());
-        BackupFile::decode(encrypted::decrypt(frame, encryption_of(&member), binding)?)
-    };
-    let file = core.tasks().blocking("groups.restore", decode).await;
-    let file = file.ok_or(BackupError::GroupTerminated)??;
-
-    let named = format_of_file(core.config(), &file);
-    let format = core.config().check_format(file.machine, named, || None)?;
-
-    let node = core.tasks().until_cancelled(node_with(core, Consistency::Strong)).await;
-    let node = node.ok_or(BackupError::GroupTerminated)??;
-    let log = core.formats().log().ok_or(BackupError::Offline)?;
-
-    let member = core.clone();
-    let prepared =
-        core.tasks().blocking("groups.restore", move || convert(&member, file, format, &log));
-    let (backup, time) = prepared.await.ok_or(BackupError::GroupTerminated)??;
-
-    let restored =
-        core.tasks().until_cancelled(replicate(core, &node, &backup, time, progress)).await;
-    restored.ok_or(BackupError::GroupTerminated)?
-}
-
-async fn replicate(
-    core: &Arc<MemberState>,
-    node: &RaftNode,
-    backup: &StartState,
-    time: LogTime,
-    progress: &(dyn Fn(usize, usize) + Sync),
-) -> Result<(), BackupError> {
-    if !core.origin().is_new() {
-        return Err(BackupError::NotNew);
-    }
-
-    continue_from(core, time).await.map_err(|error| match error {
-        OperateError::Unsuitable(..) => {
-            BackupError::State(format!("the backup's time was reset, and {error}"))
-        }
-        _ => BackupError::Offline,
-    })?;
-
-    let applied = log_parts(core, node, backup, progress);
-    let mut seen = core.conditions().subscribe();
-    let term = node.current_view().term;
-    tokio::select! {
-        _ = timeout(core.limit() + transmission_limit(backup.size()), applied) => {}
-        _ = seen.wait_for(|seen| !seen.serves(Access::Call) || seen.term > term) => {}
-    }
-
-    match core.origin() {
-        origin if origin.restored == Some(backup.digest()) => Ok(()),
-        origin if origin.is_new() => Err(BackupError::Interrupted),
-        _ => Err(BackupError::NotNew),
-    }
-}
-
-/// Has the leader log a backup, and waits until it is applied here. Returns early if that fails.
-async fn log_parts(
-    core: &MemberState,
-    node: &RaftNode,
-    backup: &StartState,
-    progress: &(dyn Fn(usize, usize) + Sync),
-) {
-    let mut last = Index::zero();
-    let mut sent = 0;
-    for part in backup.parts() {
-        sent += part.len();
-        match log_backup_part(core, node, part).await {
-            Ok(index) => last = index,
-            Err(error) => {
-                tracing::info!(group = %core.config().id.fmt_short(), %error, "a restore is interrupted");
-                return;
-            }
-        }
-        progress(sent.min(backup.size()), backup.size());
-    }
-
-    let mut applied = core.applied_watch().subscribe();
-    let _ = applied.wait_for(|applied| applied.end().index() >= last).await;
 }
 
 /// Returns the Raft node once it has a state: if `Strong`, with all commands acknowledged so far.
@@ -347,17 +237,6 @@ async fn node_with(
     found.await.ok().flatten().ok_or(BackupError::Offline)
 }
 
-/// Applies the log of a backup.
-fn state_after(replica: Replica, log: Bytes) -> Result<state::FrozenReplica, BackupError> {
-    let malformed = BackupError::Damaged("its log is malformed");
-    let (snapshot, entries) = BackupFile::decode_log(log).ok_or(malformed)?;
-    apply_log(replica, snapshot.as_deref(), &entries).map_err(|error| log_error(&error))
-}
-
 fn unreadable(error: String) -> BackupError {
     BackupError::State(format!("this program's types cannot read the state: {error}"))
-}
-
-fn log_error(error: &dyn Display) -> BackupError {
-    BackupError::State(format!("its log cannot be applied: {error}"))
 }

@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-use bytes::Bytes;
 use serde::Serialize;
 
 use super::{
@@ -18,6 +17,7 @@ use crate::{
     },
     id::{GroupId, PeerId, UniqueId},
     system::disk::Disk,
+    util::blob::ByteStream,
 };
 
 /// The content and the defects of a data directory.
@@ -120,17 +120,19 @@ impl StorageCheck {
 }
 
 impl StoredGroup {
-    /// Returns a backup with the snapshot and all entries after it, in three parts. It blocks.
-    pub async fn backup(&self) -> Result<[Bytes; 3], BackupError> {
+    /// Returns a backup with the snapshot and all entries after it. It blocks, and so does reading that.
+    pub fn backup(&self) -> Result<ByteStream, BackupError> {
         let snapshot = self.member.snapshot(&self.folder);
         let snapshot = snapshot.map_err(|_| BackupError::Damaged("the snapshot is lost"))?;
         let member = &self.member.member;
         member.last_index().ok_or(BackupError::Damaged("the beginning of its log is lost"))?;
 
-        let body = BackupFile::encode_log(snapshot.as_deref(), &raft::stored_items(member));
+        let entries = raft::stored_items(member).map(|(term, content)| (term, content.clone()));
+        let body =
+            BackupFile::encode_log(snapshot.unwrap_or_default().stream(0), entries.collect());
         let format = crate::groups::storage::read_format(&self.folder, member.id, member.machine);
         let file =
             BackupFile { machine: member.machine, format, content: BackupContent::Log, body };
-        Ok(encrypted::encrypt(file.encode().await, &self.folder.encryption, UniqueId::zero()).await)
+        Ok(encrypted::encrypt(file.encode(), &self.folder.encryption, UniqueId::zero()))
     }
 }

@@ -2,7 +2,8 @@
 
 use std::{pin::pin, sync::Weak, time::Duration};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
+use futures::{FutureExt, StreamExt};
 use tokio::time::Instant;
 
 use super::{
@@ -22,7 +23,7 @@ use crate::{
         CloseReason, Exchange, Link, MessageError, ReceiveLimits, RecvStream, RequestError,
         SendStream, StreamKind, decode_message,
     },
-    util::rope::Rope,
+    util::blob::Blob,
 };
 
 /// The permits for the requests of one member; a request that finds too few is refused.
@@ -83,7 +84,7 @@ pub(super) async fn send(
 pub(super) async fn send_snapshot(
     state: &BondState,
     head: Bytes,
-    body: Rope,
+    body: Blob,
     progress: Duration,
     on_sent: impl Fn(usize),
 ) -> Result<Bytes, WireError> {
@@ -95,7 +96,9 @@ pub(super) async fn send_snapshot(
     exchange.release_quota();
 
     state.traffic.sent.add(body.len());
-    for part in body.chunks(PART_BYTES) {
+    let mut chunks = body.stream(0).in_chunks(PART_BYTES);
+    while let Some(part) = step(state, progress, chunks.next().map(Ok)).await? {
+        let part = part.map_err(|error| WireError::Broken(error.to_string()))?;
         let length = part.len();
         step(state, progress, parts.push(part)).await?;
         on_sent(length);
@@ -237,15 +240,19 @@ async fn receive_snapshot(
 
     let receive = async {
         let mut parts = step(state, STALL, exchange.receive_stream(PART_BYTES)).await?;
-        let mut body = BytesMut::new();
+        let mut body = served.snapshot_spool(&head)?;
+        let mut received = 0;
         while let Some(part) = step(state, STALL, parts.next_bytes()).await? {
-            if part.is_empty() || (body.len() + part.len()) as u64 > length {
+            received += part.len();
+            if part.is_empty() || received as u64 > length {
                 return Err(RequestError::Message(MessageError::Malformed).into());
             }
-            body.extend_from_slice(&part);
+            if let Err(error) = body.write(&part).await {
+                return Err(served.fail_by_disk(error).await.into());
+            }
         }
-        group.traffic.received.add(body.len());
-        Ok(served.install(head, body.freeze()).await?)
+        group.traffic.received.add(received);
+        Ok(served.install(head, body).await?)
     };
     replaced.run_until_cancelled(receive).await.ok_or(BondServeError::Declined)?
 }

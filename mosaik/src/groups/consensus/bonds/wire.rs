@@ -17,7 +17,7 @@ use crate::{
         },
         types::ids::MemberId,
     },
-    util::rope::Rope,
+    util::blob::Blob,
 };
 
 /// Sends Raft's messages to the other members of one group. Clones share it.
@@ -76,7 +76,7 @@ impl Wire for GroupWire {
         &self,
         to: MemberId,
         head: Bytes,
-        body: Rope,
+        body: Blob,
         progress_limit: Duration,
         on_sent: Box<dyn Fn(usize) + Send>,
     ) -> BoxFuture<'static, Result<Bytes, WireError>> {

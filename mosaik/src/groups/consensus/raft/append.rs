@@ -13,14 +13,17 @@ use super::{
     messages::{AppendHeader, WireMembership, decode, encode},
     type_config::{AppendRequest, Entry, EntryData, RaftMembership, RaftPayload, entry_id},
 };
-use crate::{groups::replica::state::LogPayload, schema};
+use crate::{
+    groups::{replica::state::LogPayload, storage::StoredEntry},
+    schema,
+};
 
 const ENTRY_HEAD: usize = 8 + 1 + 4;
 /// An upper bound on the size of an encoded header.
 const MAX_HEAD: usize = 160;
 
 const BLANK: u8 = 0;
-const ITEM: u8 = 1;
+const ITEM: u8 = StoredEntry::ITEM;
 const MEMBERSHIP: u8 = 2;
 
 pub(super) fn head(request: &AppendRequest) -> AppendHeader {
@@ -48,7 +51,10 @@ pub(super) fn encode_append(request: &AppendRequest) -> Bytes {
 pub(super) fn encode_payload(payload: &RaftPayload) -> (u8, Bytes) {
     match payload {
         EntryPayload::Blank => (BLANK, Bytes::new()),
-        EntryPayload::Normal(logged) => (ITEM, logged.item.0.clone()),
+        EntryPayload::Normal(logged) => {
+            assert!(logged.evicted.is_none(), "an entry is loaded before it is sent or stored");
+            (ITEM, logged.item.0.clone())
+        }
         EntryPayload::Membership(membership) => {
             (MEMBERSHIP, encode(&WireMembership::from(membership)))
         }

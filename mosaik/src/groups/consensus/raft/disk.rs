@@ -1,5 +1,6 @@
 //! Translates between Raft's types and those of the disk store.
 
+use bytes::Bytes;
 use openraft::EntryPayload;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -10,11 +11,10 @@ use super::{
     log::RaftLog,
     messages::{WireEntryId, WireMembership, decode, encode},
     snapshot::{LatestSnapshot, RaftSnapshot, SnapshotBody},
-    type_config::{Entry, SnapshotMeta, StoredMembership, Vote, entry_id, into_item, term_of},
+    type_config::{Entry, EntryData, SnapshotMeta, StoredMembership, Vote, entry_id, term_of},
 };
 use crate::groups::{
-    replica::state::LogPayload,
-    storage::{StoredEntry, StoredLog, StoredMember},
+    storage::{EntryContent, Spool, SpoolPurpose, StoredEntry, StoredLog, StoredMember},
     types::{
         error::storage::StorageError,
         index::{Index, Term},
@@ -32,23 +32,36 @@ struct StoredSnapshotMeta {
     index: Index,
 }
 
-pub(super) fn stored_entry(entry: &Entry) -> StoredEntry {
+/// Returns an entry for the store, and makes it share its content with that.
+pub(super) fn stored_entry(entry: &mut Entry) -> StoredEntry {
     let (kind, content) = encode_payload(&entry.payload);
-    StoredEntry { term: term_of(&entry.log_id).0, index: entry.log_id.index, kind, content }
+    let mut stored =
+        StoredEntry::from((term_of(&entry.log_id).0, entry.log_id.index, kind, content));
+
+    if let EntryPayload::Normal(logged) = &mut entry.payload {
+        // A slice of an append would keep the evicted contents beside it in memory.
+        if let EntryContent::Kept(bytes) = &mut stored.content {
+            *bytes = Bytes::copy_from_slice(bytes);
+        }
+        let appended = logged.appended.take();
+        *logged = EntryData { appended, ..EntryData::of_stored(stored.content.clone()) };
+    }
+    stored
 }
 
 fn loaded_entry(stored: StoredEntry) -> Result<Entry, RaftServeError> {
-    let StoredEntry { term, index, kind, content } = stored;
-    Ok(Entry { log_id: entry_id(term, index), payload: decode_payload(kind, content)? })
+    let payload = match stored.content {
+        EntryContent::Kept(content) => decode_payload(stored.kind, content)?,
+        content => EntryPayload::Normal(EntryData::of_stored(content)),
+    };
+    Ok(Entry { log_id: entry_id(stored.term, stored.index), payload })
 }
 
 /// Returns the number of voters in a stored member's last membership.
 pub(crate) fn stored_voters(member: &StoredMember) -> usize {
-    let logged = member.entries.iter().rev().find_map(|entry| {
-        match decode_payload(entry.kind, entry.content.clone()) {
-            Ok(EntryPayload::Membership(membership)) => Some(membership),
-            _ => None,
-        }
+    let logged = member.entries.iter().rev().find_map(|entry| match loaded_entry(entry.clone()) {
+        Ok(Entry { payload: EntryPayload::Membership(membership), .. }) => Some(membership),
+        _ => None,
     });
 
     let membership = logged.or_else(|| {
@@ -59,9 +72,11 @@ pub(crate) fn stored_voters(member: &StoredMember) -> usize {
 }
 
 /// Returns the entries that a stored member's replica would apply after its snapshot.
-pub(crate) fn stored_items(member: &StoredMember) -> Vec<(Term, LogPayload)> {
-    let entries = member.entries.iter().filter_map(|stored| loaded_entry(stored.clone()).ok());
-    entries.filter_map(into_item).collect()
+pub(crate) fn stored_items(
+    member: &StoredMember,
+) -> impl DoubleEndedIterator<Item = (Term, &EntryContent)> {
+    let items = member.entries.iter().filter(|entry| entry.kind == StoredEntry::ITEM);
+    items.map(|entry| (Term(entry.term), &entry.content))
 }
 
 /// Returns the log and the snapshot that a member has stored, or empty ones for a member in memory.
@@ -82,7 +97,7 @@ pub(super) fn load(
         let meta = SnapshotMeta { last_log_id: Some(last.into()), last_membership };
         latest.offer(RaftSnapshot {
             meta,
-            snapshot: SnapshotBody { bytes: bytes.into(), hash: stored.hash, index },
+            snapshot: SnapshotBody { bytes, hash: stored.hash, index },
         });
         purged = Some((last.into(), index));
     }
@@ -100,10 +115,7 @@ pub(super) fn load(
     Ok((log, latest))
 }
 
-pub(super) fn stored_meta(
-    snapshot: &RaftSnapshot,
-    last: super::type_config::EntryId,
-) -> bytes::Bytes {
+pub(super) fn stored_meta(snapshot: &RaftSnapshot, last: super::type_config::EntryId) -> Bytes {
     let membership = &snapshot.meta.last_membership;
     encode(&StoredSnapshotMeta {
         last: last.into(),
@@ -114,16 +126,24 @@ pub(super) fn stored_meta(
 }
 
 impl RaftLog {
-    /// Stores a snapshot if the log is on disk. That also purges the log there.
+    /// Returns a spool that uses the log's disk, if it has one.
+    pub(super) fn spool(&self, purpose: SpoolPurpose) -> Spool {
+        Spool::new(self.disk().map(|disk| disk.store().clone()), purpose)
+    }
+
+    /// Stores a snapshot if the log is on disk, and leaves its bytes there. That also purges the log there.
     pub(super) async fn save_snapshot(
         &self,
-        snapshot: &RaftSnapshot,
-        provenance: bytes::Bytes,
+        snapshot: &mut RaftSnapshot,
+        provenance: Bytes,
     ) -> Result<(), StorageError> {
-        let RaftSnapshot { meta, snapshot: body } = snapshot;
-        let (Some(disk), Some(last)) = (self.disk(), meta.last_log_id) else { return Ok(()) };
+        let (Some(disk), Some(last)) = (self.disk(), snapshot.meta.last_log_id) else {
+            return Ok(());
+        };
         let meta = stored_meta(snapshot, last);
-        Box::pin(disk.save_snapshot(last.index, meta, body.hash, body.bytes.clone(), provenance))
-            .await
+        let SnapshotBody { bytes, hash, .. } = &mut snapshot.snapshot;
+        *bytes = Box::pin(disk.save_snapshot(last.index, meta, *hash, bytes.clone(), provenance))
+            .await?;
+        Ok(())
     }
 }

@@ -9,7 +9,7 @@ use crate::{
         replica::state::LogPayload,
         types::index::{Index, Term},
     },
-    util::rope::Rope,
+    util::blob::Blob,
 };
 
 /// The most entries that are searched for one with a time.
@@ -38,7 +38,7 @@ pub(crate) struct LogPage {
 /// An encoded snapshot.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ExportedSnapshot {
-    pub(crate) bytes: Rope,
+    pub(crate) bytes: Blob,
     pub(crate) hash: [u8; 32],
     /// The Raft index of the entry after it.
     pub(crate) next: u64,
@@ -46,8 +46,8 @@ pub(crate) struct ExportedSnapshot {
 
 impl RaftNode {
     /// Returns up to `max_bytes` of the applied entries from index `first` on, or `None` if that one
-    /// is purged. A larger entry is returned alone.
-    pub(crate) fn applied_page(&self, first: u64, max_bytes: usize) -> Option<LogPage> {
+    /// is purged or cannot be read. A larger entry is returned alone.
+    pub(crate) async fn applied_page(&self, first: u64, max_bytes: usize) -> Option<LogPage> {
         let end = self.applied().entry.map_or(0, |last| last + 1);
         let entries = self.log().read(first, end, max_bytes);
         if first < end && entries.first()?.log_id.index != first {
@@ -55,6 +55,7 @@ impl RaftNode {
         }
 
         let next = first + entries.len() as u64;
+        let entries = self.log().load(entries).await.ok()?;
         let payloads = entries.into_iter().filter_map(into_item).collect();
         Some(LogPage { payloads, next, is_last: next >= end })
     }
@@ -73,7 +74,7 @@ impl RaftNode {
     /// Returns the time of the entry at `index`, if the log has the entry and that has a time.
     fn time_at(&self, index: u64) -> Option<u64> {
         match self.log().read(index, index + 1, 0).pop()?.payload {
-            EntryPayload::Normal(data) => Some(data.item.time_us()).filter(|time| *time > 0),
+            EntryPayload::Normal(data) => Some(data.time_us()).filter(|time| *time > 0),
             EntryPayload::Blank | EntryPayload::Membership(_) => None,
         }
     }

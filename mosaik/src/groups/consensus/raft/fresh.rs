@@ -6,14 +6,17 @@ use bytes::Bytes;
 use tokio::time::{sleep, timeout};
 
 use super::{
-    RaftNode, ReplicatedState, StateError, WireError,
+    RaftNode, ReplicatedState, WireError,
     messages::{Address, SnapshotHeader, encode},
-    snapshot::{Draft, RaftSnapshot, SnapshotPurpose},
+    snapshot::{Draft, RaftSnapshot, SnapshotError, SnapshotPurpose},
 };
-use crate::groups::types::{
-    error::storage::StorageError,
-    ids::MemberId,
-    index::{Index, Term},
+use crate::{
+    groups::types::{
+        error::storage::StorageError,
+        ids::MemberId,
+        index::{Index, Term},
+    },
+    system::tasks::Tasks,
 };
 
 /// Keeps a follower's commit index where it is, so that its state does not pass a snapshot on its way.
@@ -75,20 +78,22 @@ impl FreshSnapshot<FrozenSnapshot> {
         self.state.0.index > latest.map_or(Index::zero(), |latest| latest.snapshot.index)
     }
 
-    /// Call it on a blocking thread.
-    pub(crate) fn encode(
+    /// The node may have stopped.
+    pub(crate) async fn encode(
         self,
         purpose: SnapshotPurpose,
-    ) -> Result<FreshSnapshot<EncodedSnapshot>, StateError> {
-        let Self { node, provenance, state } = self;
-        Ok(FreshSnapshot { node, provenance, state: EncodedSnapshot(state.0.encode(purpose)?) })
+        tasks: &Tasks,
+    ) -> Result<FreshSnapshot<EncodedSnapshot>, SnapshotError> {
+        let Self { node, provenance, state: FrozenSnapshot(draft) } = self;
+        let snapshot = Box::pin(draft.encode(purpose, node.log(), tasks)).await?;
+        Ok(FreshSnapshot { node, provenance, state: EncodedSnapshot(snapshot) })
     }
 }
 
 impl FreshSnapshot<EncodedSnapshot> {
     /// Stores it in place of the log. The node may have stopped.
-    pub(crate) async fn store(self) -> Result<(), StorageError> {
-        self.node.log().save_snapshot(&self.state.0, self.provenance).await
+    pub(crate) async fn store(mut self) -> Result<(), StorageError> {
+        self.node.log().save_snapshot(&mut self.state.0, self.provenance).await
     }
 
     /// At a leader: sends it to a member that has a [`CommitHold`], and waits until it is installed.

@@ -1,4 +1,4 @@
-//! The Raft log. It is read from memory; a member on disk also writes each change to its store.
+//! The Raft log. A member on disk writes each change to its store, and reads long contents back from there.
 
 mod matching;
 mod retention;
@@ -15,11 +15,13 @@ use std::{
 use openraft::EntryPayload;
 use tokio::{sync::watch, time::Instant};
 
-use super::type_config::{Entry, EntryId, Vote, term_of};
+use super::type_config::{Entry, EntryData, EntryId, Vote, evicted_content, term_of};
 use crate::{
     groups::{
-        storage::MemberDisk,
+        replica::state::LogPayload,
+        storage::{EvictableContent, MemberDisk},
         types::{
+            error::storage::StorageError,
             ids::MemberId,
             index::{Cursor, Index, Term},
             log_end::LogEndTracker,
@@ -34,7 +36,10 @@ const ENTRY_OVERHEAD: usize = size_of::<Slot>();
 /// The most positions kept of received snapshots that await installation; the oldest is dropped.
 const MAX_SNAPSHOT_ENDS: usize = 16;
 
-pub(super) use self::{matching::LogMatch, retention::PurgePlan};
+pub(super) use self::{
+    matching::LogMatch,
+    retention::{ENTRY_COST, PurgePlan},
+};
 
 /// The Raft log; clones share it. Each entry is stored with the index of the last command up to it,
 /// which maps Raft's indices to the application's.
@@ -88,11 +93,21 @@ impl Slot {
     fn size(&self) -> usize {
         ENTRY_OVERHEAD + content_len(&self.entry)
     }
+
+    fn to_entry(&self) -> Entry {
+        match evicted_content(&self.entry).and_then(|content| content.cached()) {
+            Some(content) => {
+                let payload = EntryPayload::Normal(EntryData::new(LogPayload(content)));
+                Entry { log_id: self.entry.log_id, payload }
+            }
+            None => self.entry.clone(),
+        }
+    }
 }
 
 pub(super) fn content_len(entry: &Entry) -> usize {
     match &entry.payload {
-        EntryPayload::Normal(logged) => logged.item.0.len(),
+        EntryPayload::Normal(logged) => logged.len(),
         EntryPayload::Blank => 0,
         EntryPayload::Membership(membership) => {
             let voters: usize = membership.get_joint_config().iter().map(BTreeSet::len).sum();
@@ -233,7 +248,8 @@ impl RaftLog {
         }
     }
 
-    /// Returns the stored entries in `start..end`, up to `max_bytes`. The first may exceed that.
+    /// Returns the stored entries in `start..end`, up to `max_bytes`. The first may exceed that. Those
+    /// that have left the cache lack their contents.
     pub(super) fn read(&self, start: u64, end: u64, max_bytes: usize) -> Vec<Entry> {
         let inner = self.inner.lock();
         let start = inner.clamped(start);
@@ -245,7 +261,28 @@ impl RaftLog {
             bytes += slot.size();
             is_first || bytes <= max_bytes
         });
-        within.map(|slot| slot.entry.clone()).collect()
+        within.map(Slot::to_entry).collect()
+    }
+
+    /// Returns the content of an entry, if that is read from the disk once it has left the cache.
+    pub(super) fn evictable_content(&self, index: u64) -> Option<Arc<EvictableContent>> {
+        let inner = self.inner.lock();
+        evicted_content(&inner.entries.get(inner.offset(index)?)?.entry).cloned()
+    }
+
+    /// Adds the contents that entries lack. The disk is read on a thread that may block.
+    pub(super) async fn load(&self, mut entries: Vec<Entry>) -> Result<Vec<Entry>, StorageError> {
+        let evicted = Vec::from_iter(entries.iter().filter_map(evicted_content).cloned());
+        let Some(disk) = self.disk.as_ref().filter(|_| !evicted.is_empty()) else {
+            return Ok(entries);
+        };
+
+        let contents = Box::pin(disk.read_contents(evicted)).await?;
+        let lacking = entries.iter_mut().filter(|entry| evicted_content(entry).is_some());
+        for (entry, content) in lacking.zip(contents) {
+            entry.payload = EntryPayload::Normal(EntryData::new(LogPayload(content)));
+        }
+        Ok(entries)
     }
 }
 
@@ -293,7 +330,7 @@ impl RaftLogState {
     fn append(&mut self, mut entry: Entry) {
         let mut commands = self.commands();
         if let EntryPayload::Normal(logged) = &mut entry.payload {
-            commands.0 = commands.0.saturating_add(logged.item.indices());
+            commands.0 = commands.0.saturating_add(logged.indices());
             if let Some(appended) = logged.appended.take() {
                 // The proposer may have stopped waiting.
                 let _ = appended.send(Cursor(term_of(&entry.log_id), commands));

@@ -1,6 +1,7 @@
 //! Openraft's state machine: applies committed entries to the replicated state, in order.
 
 use std::{
+    collections::VecDeque,
     future::poll_fn,
     io,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -22,7 +23,7 @@ use tokio::{
 
 use super::{
     limits::RaftLimits,
-    log::{RaftLog, content_len},
+    log::{ENTRY_COST, RaftLog, content_len},
     log_filter::unfiltered,
     replicated::{ReplicatedState, StateError},
     runtime::Runtime,
@@ -31,7 +32,9 @@ use super::{
         SnapshotPurpose,
     },
     stall::ApplyCounter,
-    type_config::{Entry, EntryId, SnapshotMeta, StoredMembership, Types, into_item, term_of},
+    type_config::{
+        Entry, EntryId, SnapshotMeta, StoredMembership, Types, evicted_content, into_item, term_of,
+    },
     view::AppliedPosition,
 };
 use crate::{
@@ -40,7 +43,8 @@ use crate::{
             machine::MachinePanic,
             state::{LogPayload, Step},
         },
-        types::index::Cursor,
+        storage::is_damaged,
+        types::{error::storage::StorageError, index::Cursor},
     },
     system::tasks::Tasks,
     util::sync::Mutex,
@@ -61,7 +65,8 @@ const MAX_REWIND_TIME: Duration = Duration::from_secs(5);
 /// A restored snapshot of this many bytes is encoded again, if it then shares its memory with the state.
 const SHARED_SNAPSHOT_BYTES: usize = 1024 * 1024;
 
-/// About the memory that a log entry takes beside its content.
+/// About the memory that a log entry takes beside its content. On disk an entry counts as [`ENTRY_COST`], so
+/// that the entries which stay in memory are a small part of it.
 const ENTRY_BYTES: usize = 128;
 
 pub(super) struct Machine {
@@ -121,6 +126,7 @@ impl SinceSnapshot {
     fn due(
         &self,
         limits: &RaftLimits,
+        entry_bytes: usize,
         state_bytes: impl FnOnce() -> usize,
     ) -> Option<SnapshotCause> {
         if self.is_replaced || self.rewind_time >= MAX_REWIND_TIME {
@@ -129,7 +135,7 @@ impl SinceSnapshot {
 
         let is_long = self.commands.max(self.entries) >= limits.snapshot_every
             || self.bytes >= limits.snapshot_bytes;
-        let memory = self.bytes.saturating_add(self.entries as usize * ENTRY_BYTES);
+        let memory = self.bytes.saturating_add(self.entries as usize * entry_bytes);
         let is_due = is_long && !(limits.spaces_snapshots && memory < state_bytes() / 2);
         is_due.then_some(SnapshotCause::LongLog)
     }
@@ -177,7 +183,15 @@ impl Machine {
         let replicated = self.replicated.as_mut().ok_or_else(state_is_gone)?;
         let apply = AssertUnwindSafe(|| unfiltered(|| replicated.apply(term, item)));
         match self.outlets.calls.count(|| catch_unwind(apply)) {
-            Ok(Step::Done) => Ok(()),
+            Ok(Step::Done) => {
+                // No snapshot purges the entry before the backup is complete.
+                if item.is_backup()
+                    && let Some(stored) = self.log.evictable_content(id.index)
+                {
+                    replicated.evict_backup_part(item, stored);
+                }
+                Ok(())
+            }
             Ok(Step::Rebuild(panicked)) => self.rebuild(panicked, id).await,
             Ok(Step::Begin) => self.replace_blocking("raft-begin", |state| state.begin()).await,
             Ok(Step::Replace) => {
@@ -219,15 +233,66 @@ impl Machine {
         let snapshot = self.current.get();
         let covered = snapshot.as_ref().and_then(|kept| kept.meta.last_log_id);
         let uncovered = entries.into_iter().filter(|entry| Some(entry.log_id) > covered);
-        let items: Vec<_> = uncovered.filter_map(into_item).collect();
+        let uncovered = self.load(uncovered.collect()).await?;
+        let items: Vec<_> = uncovered.into_iter().filter_map(into_item).collect();
         let bytes = snapshot.map(|kept| kept.snapshot.bytes);
 
         self.replace_blocking("raft-rebuild", move |state| {
-            state.rebuild(panicked, bytes.map(|rope| rope.to_bytes()).as_deref(), &items)
+            state.rebuild(panicked, bytes.as_ref().map(Into::into), &items)
         })
         .await?;
         self.since.rewind_time += started.elapsed();
         Ok(())
+    }
+
+    /// See [`RaftLog::load`]. An error is fatal.
+    async fn load(&self, entries: Vec<Entry>) -> io::Result<Vec<Entry>> {
+        let loaded = self.tasks.token().run_until_cancelled(self.log.load(entries)).await;
+        loaded.ok_or(io::ErrorKind::Interrupted)?.map_err(|error| self.fail_by_disk(error))
+    }
+
+    /// Takes a page of entries that begins with `first`, and loads their contents.
+    async fn load_page(
+        &self,
+        first: EntryResponder<Types>,
+        later: &mut (impl Stream<Item = io::Result<EntryResponder<Types>>> + Unpin),
+    ) -> io::Result<VecDeque<EntryResponder<Types>>> {
+        let mut bytes = content_len(&first.0);
+        let mut page = vec![first];
+        while bytes < self.limits.page_bytes
+            && let Some(next) = later.try_next().await?
+        {
+            bytes += content_len(&next.0);
+            page.push(next);
+        }
+
+        let (entries, responders): (Vec<_>, Vec<_>) = page.into_iter().unzip();
+        Ok(self.load(entries).await?.into_iter().zip(responders).collect())
+    }
+
+    /// Has a snapshot made that replaces damaged files, if there are any. Returns true if that waits for
+    /// another entry, since the store takes only a later snapshot.
+    pub(super) fn replace_damaged_files(&mut self) -> bool {
+        let snapshot = self.current.get();
+        let is_lost = snapshot.as_ref().is_some_and(|kept| is_damaged(&kept.snapshot.bytes));
+        if !is_lost && !self.log.has_damage() {
+            return false;
+        }
+
+        self.since.is_replaced = true;
+        let needs_entry = snapshot.is_some_and(|kept| kept.meta.last_log_id >= self.last);
+        if !needs_entry {
+            self.snapshot_if_due();
+        }
+        needs_entry
+    }
+
+    pub(super) fn fail_by_disk(&self, error: StorageError) -> io::Error {
+        let text = error.to_string();
+        if let Some(disk) = self.log.disk() {
+            disk.set_failure(error);
+        }
+        self.fail(&text)
     }
 
     /// Reports a fatal failure, and returns the error that stops openraft.
@@ -252,7 +317,8 @@ impl Machine {
 
         let size = || self.replicated.as_ref().and_then(|state| state.size());
         let state_bytes = || size().unwrap_or_else(|| self.current.len());
-        if let Some(cause) = self.since.due(&limits, state_bytes) {
+        let entry_bytes = if self.log.is_on_disk() { ENTRY_COST } else { ENTRY_BYTES };
+        if let Some(cause) = self.since.due(&limits, entry_bytes, state_bytes) {
             self.begin_snapshot(cause);
         }
     }
@@ -292,26 +358,26 @@ impl Machine {
         }
     }
 
-    async fn restore(&mut self, snapshot: RaftSnapshot) -> io::Result<()> {
+    async fn restore(&mut self, mut snapshot: RaftSnapshot) -> io::Result<()> {
         // While a thread waits for the state's own lock, its readers block the runtime.
         let gate = match self.own_gate() {
             Some(gate) => gate,
             None => self.wait_for_gate().await,
         };
         let bytes = snapshot.snapshot.bytes.clone();
-        self.replace_blocking("raft-restore", move |state| state.restore(&bytes.to_bytes()))
-            .await?;
+        self.replace_blocking("raft-restore", move |state| state.restore((&bytes).into())).await?;
         self.last = snapshot.meta.last_log_id;
         self.set_membership(snapshot.meta.last_membership.clone())?;
         drop(gate);
 
         let provenance = self.replicated()?.provenance();
-        let saved = self.log.save_snapshot(&snapshot, provenance).await;
-        saved.map_err(|error| self.fail(&error.to_string()))?;
+        let saved = self.log.save_snapshot(&mut snapshot, provenance).await;
+        saved.map_err(|error| self.fail_by_disk(error))?;
         self.current.offer(snapshot);
         self.publish();
 
-        if self.replicated()?.shares_snapshots() && self.current.len() >= SHARED_SNAPSHOT_BYTES {
+        let takes_memory = !self.log.is_on_disk() && self.current.len() >= SHARED_SNAPSHOT_BYTES;
+        if takes_memory && self.replicated()?.shares_snapshots() {
             self.share_snapshot();
         }
         Ok(())
@@ -321,16 +387,15 @@ impl Machine {
     fn share_snapshot(&self) {
         let Some(draft) = self.draft() else { return };
         let current = self.current.clone();
-        let share = move || {
-            // After an error the restored bytes stay, and the next snapshot reports it.
-            if let Ok(copy) = draft.encode(SnapshotPurpose::Transfer) {
-                drop(current.replace_bytes(copy.snapshot));
-            }
-        };
-
+        let log = self.log.clone();
         let tasks = self.tasks.clone();
-        self.tasks
-            .spawn("raft-share", async move { _ = tasks.blocking("raft-share", share).await });
+
+        self.tasks.spawn("raft-share", async move {
+            // After an error the restored bytes stay, and the next snapshot reports it.
+            if let Ok(copy) = draft.encode(SnapshotPurpose::Transfer, &log, &tasks).await {
+                tasks.drop_elsewhere(current.replace_bytes(copy.snapshot));
+            }
+        });
     }
 
     /// Runs `replace` on the state, on a blocking thread.
@@ -403,7 +468,18 @@ impl RaftStateMachine<Types> for Machine {
         if !Runtime::take_was_idle() {
             run_woken_task().await;
         }
-        while let Some((entry, responder)) = entries.try_next().await? {
+        // The next entries, with the contents that were read for them.
+        let mut loaded = VecDeque::new();
+        while let Some((entry, responder)) = match loaded.pop_front() {
+            None => entries.try_next().await?,
+            next => next,
+        } {
+            if evicted_content(&entry).is_some() {
+                self.answer(&mut responders)?;
+                loaded = Box::pin(self.load_page((entry, responder), &mut entries)).await?;
+                continue;
+            }
+
             self.since.add(&entry);
             bytes += content_len(&entry);
             let commands_before = commands;
@@ -485,7 +561,7 @@ impl RaftStateMachine<Types> for Machine {
     async fn get_snapshot_builder(&mut self) -> Builder {
         let current = self.current.clone();
         let tasks = self.tasks.clone();
-        Builder::Draft { draft: self.draft().map(Box::new), current, tasks }
+        Builder::Draft { draft: self.draft().map(Box::new), current, log: self.log.clone(), tasks }
     }
 
     async fn install_snapshot(

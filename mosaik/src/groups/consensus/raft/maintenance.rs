@@ -3,7 +3,10 @@
 
 use std::{sync::Arc, time::Duration};
 
-use futures::future::{BoxFuture, OptionFuture};
+use futures::{
+    FutureExt,
+    future::{BoxFuture, OptionFuture},
+};
 use openraft::{
     ServerState, alias::WatchReceiverOf, async_runtime::WatchReceiver, metrics::RaftServerMetrics,
 };
@@ -18,14 +21,20 @@ use super::{
     log::{PurgePlan, RaftLog},
     node::Raft,
     shutdown::RaftShutdown,
-    snapshot::{Draft, LatestSnapshot, QueuedDraft, SnapshotCause, SnapshotPurpose},
+    snapshot::{
+        Draft, LatestSnapshot, QueuedDraft, RaftSnapshot, SnapshotCause, SnapshotError,
+        SnapshotPurpose,
+    },
     stall::StallDetector,
-    type_config::{EntryId, Types, Vote},
+    type_config::{EntryData, EntryId, Types, Vote},
     view::{AppliedPosition, RaftView, Role},
     wire::Wire,
 };
 use crate::{
-    groups::types::{ids::MemberId, log_end::LogEndTracker},
+    groups::{
+        replica::state::LogPayload,
+        types::{ids::MemberId, log_end::LogEndTracker},
+    },
     system::{random::Random, tasks::Tasks},
 };
 
@@ -94,6 +103,7 @@ impl MaintenanceTask {
         let mut delayed_purge: Option<(PurgePlan, Instant)> = None;
         let mut election_delay = self.draw_election_delay();
         let mut plan = ElectionPlan::Never;
+        let mut damage = self.log.disk().map(|disk| disk.damage());
 
         loop {
             let before = std::mem::replace(&mut plan, self.plan_election(election_delay));
@@ -134,6 +144,9 @@ impl MaintenanceTask {
                 Some(()) = OptionFuture::from(stall.due().map(sleep_until)) => self.check_stall(&mut stall),
                 Some(draft) = drafts.recv(), if snapshotting.is_none() => {
                     snapshotting = Some(Box::pin(self.handle_draft(draft)));
+                }
+                Some(Ok(())) = OptionFuture::from(damage.as_mut().map(watch::Receiver::changed)), if snapshotting.is_none() && delayed_purge.is_none_or(|(_, at)| at > Instant::now()) => {
+                    snapshotting = Some(Box::pin(self.replace_damaged_files().map(|_| None)));
                 }
                 Some(plan) = OptionFuture::from(snapshotting.as_mut()) => {
                     snapshotting = None;
@@ -219,6 +232,19 @@ impl MaintenanceTask {
         }
     }
 
+    /// Returns `None` if the core has stopped.
+    async fn replace_damaged_files(&self) -> Option<()> {
+        let needs_entry = self.raft.with_state_machine(|machine| {
+            Box::pin(std::future::ready(machine.replace_damaged_files()))
+        });
+        if needs_entry.await.ok()? {
+            // Replicas skip it. A follower refuses it, and waits for its leader's next entry.
+            let blank = EntryData::new(LogPayload::results(&[]));
+            self.raft.client_write_ff(blank, None).await.ok()?;
+        }
+        Some(())
+    }
+
     /// Returns the purge that is left to do.
     async fn handle_draft(&self, queued: QueuedDraft) -> Option<PurgePlan> {
         let (draft, cause) = *queued;
@@ -253,14 +279,9 @@ impl MaintenanceTask {
 
     /// Encodes and stores a snapshot, and passes it to openraft. Returns its last entry and its size.
     async fn take_snapshot(&self, draft: Draft) -> Option<(EntryId, usize)> {
-        let provenance = draft.provenance.clone();
-        let encoded = self
-            .tasks
-            .blocking("raft-snapshot", || draft.encode(SnapshotPurpose::Compaction))
-            .await;
-        let snapshot = match encoded {
-            Some(Ok(snapshot)) => snapshot,
-            Some(Err(error)) => {
+        let snapshot = match self.store_snapshot(draft).await {
+            Ok(snapshot) => snapshot,
+            Err(SnapshotError::State(error)) => {
                 tracing::error!(
                     %error,
                     "cannot snapshot a group's state; its log keeps growing; fix the value that \
@@ -268,7 +289,15 @@ impl MaintenanceTask {
                 );
                 return None;
             }
-            None => return None,
+            Err(SnapshotError::Storage(error)) if !self.tasks.token().is_cancelled() => {
+                tracing::error!(
+                    %error,
+                    "cannot snapshot a group's state; its log keeps growing; free space, or \
+                     repair the disk"
+                );
+                return None;
+            }
+            Err(_) => return None,
         };
 
         let length = snapshot.snapshot.bytes.len();
@@ -283,18 +312,7 @@ impl MaintenanceTask {
         }
 
         let last = snapshot.meta.last_log_id?;
-        if let Err(error) = self.log.save_snapshot(&snapshot, provenance).await {
-            if !self.tasks.token().is_cancelled() {
-                tracing::error!(
-                    %error,
-                    "cannot snapshot a group's state; its log keeps growing; free space, or \
-                     repair the disk"
-                );
-            }
-            return None;
-        }
         self.current.offer(snapshot);
-
         self.raft.trigger().snapshot().await.ok()?;
         let mut known = self.raft.watch_snapshot_progress();
         let is_known =
@@ -302,13 +320,24 @@ impl MaintenanceTask {
         is_known.then_some((last, length))
     }
 
+    async fn store_snapshot(&self, draft: Draft) -> Result<RaftSnapshot, SnapshotError> {
+        let provenance = draft.provenance.clone();
+        let mut snapshot =
+            draft.encode(SnapshotPurpose::Compaction, &self.log, &self.tasks).await?;
+        self.log.save_snapshot(&mut snapshot, provenance).await?;
+        Ok(snapshot)
+    }
+
     /// Purges as much of the plan as no member needs. Returns the time to try again for the rest.
     async fn purge(&self, plan: PurgePlan) -> Option<(PurgePlan, Instant)> {
+        let plan = plan.at(Instant::now());
         let first = self.first_needed(&plan).unwrap_or(u64::MAX).min(plan.target);
         if self.log.give_up_before(first) {
             self.raft.trigger().purge_log(first - 1).await.ok()?;
         }
-        (first < plan.target).then(|| (plan, Instant::now() + PURGE_RETRY))
+
+        let retry = (first < plan.target).then(|| Instant::now() + PURGE_RETRY);
+        Some((plan, retry.or(plan.expiry.map(|(due, _)| due))?))
     }
 
     /// At a leader: returns the first entry that a member needs within the limits of the plan.

@@ -252,7 +252,10 @@ impl Client {
     fn delays_snapshot(&self, request: &AppendRequest) -> bool {
         let follower = self.network.contact.follower(request.vote.leader_id.term, &self.address.to);
         let last = follower.matched.max(follower.snapshot);
-        request.entries.is_empty() && last.is_some() && self.network.log.has_given_up(last)
+        request.entries.is_empty()
+            && last.is_some()
+            && self.network.log.has_given_up(last)
+            && !self.network.log.is_lost_after(request.prev_log_id.index())
     }
 
     /// Lets the member acknowledge an entry near the commit index, by appends without entries.

@@ -8,7 +8,6 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use futures::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 use tokio::{
@@ -40,8 +39,9 @@ use super::{
 };
 use crate::{
     groups::{
-        storage::StoredLog,
+        storage::{Spool, SpoolPurpose, StoredLog},
         types::{
+            error::storage::StorageError,
             ids::{IncarnationId, MemberId},
             index::Cursor,
             log_end::LogEndTracker,
@@ -49,6 +49,7 @@ use crate::{
     },
     id::PeerId,
     system::{random::Random, tasks::Tasks},
+    util::blob::{Blob, BlobSlice},
 };
 
 pub(super) type Raft = openraft::Raft<Types, Machine>;
@@ -279,10 +280,13 @@ impl RaftNode {
         self.0.view.borrow()
     }
 
-    /// Returns the start of the latest snapshot, which is on disk if the log is. It has at least the
-    /// layout and the formats.
-    pub(crate) fn snapshot_head(&self) -> Option<Bytes> {
-        Some(self.latest_snapshot().get()?.snapshot.bytes.head())
+    /// Reads the latest snapshot, which is on disk if the log is, on a thread that may block.
+    pub(crate) async fn read_snapshot<R: Send + 'static>(
+        &self,
+        read: fn(BlobSlice<'_>) -> Option<R>,
+    ) -> Option<R> {
+        let bytes = self.latest_snapshot().get()?.snapshot.bytes;
+        self.0.tasks.blocking("raft-read", move || read((&bytes).into())).await?
     }
 
     pub(crate) fn tasks(&self) -> &Tasks {
@@ -411,17 +415,31 @@ impl RaftNode {
     }
 
     /// Encodes the applied state as a snapshot, without keeping it. `None` if the node has stopped.
-    pub(crate) async fn encode_state(&self) -> Option<Result<Bytes, StateError>> {
+    pub(crate) async fn encode_state(&self) -> Option<Result<Blob, StateError>> {
+        match self.encode_into(self.0.log.spool(SpoolPurpose::Scratch)).await? {
+            Ok(encoded) => Some(encoded),
+            // A backup must be possible on a full disk.
+            Err(error) => {
+                tracing::warn!(%error, "a copy of a group's state takes memory, since the disk refuses it");
+                self.encode_into(Spool::new(None, SpoolPurpose::Scratch)).await?.ok()
+            }
+        }
+    }
+
+    async fn encode_into(
+        &self,
+        spool: Spool,
+    ) -> Option<Result<Result<Blob, StateError>, StorageError>> {
         let guard = self.0.encoding.clone().lock_owned().await;
         let draft =
             self.0.raft.with_state_machine(|machine| Box::pin(std::future::ready(machine.draft())));
         let Ok(Some(draft)) = self.call_infallible(draft).await else { return None };
 
-        let encode = move || {
+        let filled = spool.fill(&self.0.tasks, move |out| {
             let _guard = guard;
-            draft.state.into_inner().encode().map(|snapshot| snapshot.to_bytes())
-        };
-        self.0.tasks.blocking("raft-backup", encode).await
+            draft.state.into_inner().encode(out)
+        });
+        Box::pin(filled).await
     }
 
     /// Makes a snapshot now, unless one is being made.

@@ -90,7 +90,7 @@ impl RaftNode {
         };
 
         let (appended_tx, appended) = oneshot::channel();
-        let logged = EntryData { item, appended: Some(appended_tx) };
+        let logged = EntryData { appended: Some(appended_tx), ..EntryData::new(item) };
         let written = self.raft().client_write_ff(logged, Some(Callback(Box::new(on_written))));
         self.call_infallible(written).await?;
         Ok(ProposalHandle { appended, position: None, outcome })

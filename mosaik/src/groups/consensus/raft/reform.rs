@@ -21,7 +21,7 @@ use crate::{
             index::{Cursor, Term},
         },
     },
-    util::rope::Rope,
+    util::{blob::Blob, rope::Rope},
 };
 
 /// The snapshot that the log of a reformed incarnation begins with. Its only voter is the founder.
@@ -38,7 +38,8 @@ impl InitialSnapshot {
         let last = entry_id(end.term().max(Term::one()).0, 1);
         let membership = RaftMembership::new_with_defaults(vec![BTreeSet::from([founder])], []);
         let last_membership = StoredMembership::new(Some(last), membership);
-        let body = SnapshotBody { hash: bytes.hash(), bytes, index: end.index() };
+        let body =
+            SnapshotBody { hash: bytes.hash(), bytes: Blob::Memory(bytes), index: end.index() };
         let meta = SnapshotMeta { last_log_id: Some(last), last_membership };
         Self { founder, last, snapshot: RaftSnapshot { meta, snapshot: body } }
     }
@@ -55,9 +56,8 @@ impl InitialSnapshot {
     ) -> Result<(), StorageError> {
         let meta = stored_meta(&self.snapshot, self.last);
         let SnapshotBody { bytes, hash, .. } = self.snapshot.snapshot;
-        member.snapshot = Some(
-            store.write_snapshot(self.last.index, meta, hash, bytes, Default::default()).await?,
-        );
+        let written = store.write_snapshot(self.last.index, meta, hash, bytes, Default::default());
+        member.snapshot = Some(written.await?.0);
         member.vote = Some((term_of(&self.last).0, self.founder));
         member.committed = Some(self.last.index);
         Ok(())
@@ -74,7 +74,7 @@ impl InitialSnapshot {
 
 impl RaftNode {
     /// Returns the log of a node that has stopped: all of it, or its committed part.
-    pub(crate) fn retain(&self, with_uncommitted: bool) -> RetainedLog {
+    pub(crate) async fn retain(&self, with_uncommitted: bool) -> RetainedLog {
         let snapshot = self.latest_snapshot().get();
         let after = |last: Option<EntryId>| last.map_or(0, |id| id.index + 1);
         let start = after(snapshot.as_ref().and_then(|kept| kept.meta.last_log_id));
@@ -83,13 +83,14 @@ impl RaftNode {
         let entries = self.log().read(start, end, usize::MAX).into_iter().zip(start..);
         // The log has a hole if the node stopped while it installed a snapshot.
         let entries = entries.take_while(|(entry, index)| entry.log_id.index == *index);
-        let entries = entries.filter_map(|(entry, _)| into_item(entry));
+        let loaded = self.log().load(entries.map(|(entry, _)| entry).collect()).await;
 
         RetainedLog {
             incarnation: self.incarnation(),
             term: self.last().term(),
             snapshot: snapshot.map(|kept| kept.snapshot.bytes),
-            entries: entries.collect(),
+            error: loaded.as_ref().err().map(ToString::to_string),
+            entries: loaded.into_iter().flatten().filter_map(into_item).collect(),
             committed: self.log().committed().index(),
         }
     }

@@ -14,7 +14,10 @@ use crate::{
         },
         types::index::{Index, Term},
     },
-    util::rope::Rope,
+    util::{
+        blob::{Blob, BlobSlice, PartSource},
+        state_writer::StateWriter,
+    },
 };
 
 /// The state that the log is applied to, in the order of the log, by one task.
@@ -40,6 +43,9 @@ pub(crate) trait ReplicatedState: std::any::Any + Send + Sync {
     /// Applies an item.
     fn apply(&mut self, term: Term, item: &LogPayload) -> Step;
 
+    /// Follows [`Self::apply`] for a part of a backup that is on disk. `stored` has the item's bytes.
+    fn evict_backup_part(&mut self, _item: &LogPayload, _stored: Arc<dyn PartSource>) {}
+
     /// Publishes the changes and outcomes of the entries applied since the last call.
     fn publish(&mut self);
 
@@ -47,14 +53,14 @@ pub(crate) trait ReplicatedState: std::any::Any + Send + Sync {
     fn freeze(&self) -> Box<dyn SnapshotSource>;
 
     /// Replaces the state with an encoded snapshot.
-    fn restore(&mut self, bytes: &[u8]) -> Result<(), StateError>;
+    fn restore(&mut self, bytes: BlobSlice<'_>) -> Result<(), StateError>;
 
     /// Recovers from the panic of a [`Step::Rebuild`]: restores the snapshot, or the start value,
     /// and applies `items`, the last of which has panicked.
     fn rebuild(
         &mut self,
         panicked: MachinePanic,
-        snapshot: Option<&[u8]>,
+        snapshot: Option<BlobSlice<'_>>,
         items: &[(Term, LogPayload)],
     ) -> Result<(), StateError>;
 
@@ -98,13 +104,17 @@ pub(crate) trait ReplicatedState: std::any::Any + Send + Sync {
 /// An immutable copy of the replicated state.
 pub(crate) trait SnapshotSource: Send {
     /// Encodes the state as a snapshot. Runs on a blocking thread.
-    fn encode(self: Box<Self>) -> Result<Rope, StateError>;
+    fn encode(self: Box<Self>, out: &mut dyn StateWriter) -> Result<(), StateError>;
 
-    /// Like `encode`, for a snapshot that replaces the log. It fails unless that can be restored.
-    fn encode_restorable(self: Box<Self>) -> Result<Rope, StateError> {
-        self.encode()
+    /// Returns the check for a snapshot that replaces the log. It does not keep the state.
+    fn restore_check(&self) -> RestoreCheck {
+        Box::new(|snapshot| snapshot)
     }
 }
+
+/// Gets the result of an encoding, and fails unless that can be restored. Runs on a blocking thread.
+pub(crate) type RestoreCheck =
+    Box<dyn FnOnce(Result<Blob, StateError>) -> Result<Blob, StateError> + Send>;
 
 /// A state could not be encoded, restored or rebuilt.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

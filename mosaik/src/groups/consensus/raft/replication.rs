@@ -153,6 +153,10 @@ where
 
     fn send(&mut self, mut request: AppendRequest) -> Result<(), WireError> {
         let Some(lane) = self.lane.as_mut() else { return Ok(()) };
+        if self.session.log.is_lost_after(request.prev_log_id.map(|id| id.index)) {
+            self.is_given_up = true;
+            return Err(WireError::Broken("an entry that the member needs is damaged".into()));
+        }
 
         // Entries that the member has acknowledged are not sent again; the response is the same.
         let ReplicationContext { contact, exchange, .. } = &self.session;

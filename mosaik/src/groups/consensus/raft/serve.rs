@@ -22,7 +22,13 @@ use super::{
     votes::VoteStage,
     wire::{MessageSink, MessageSource, WireError},
 };
-use crate::groups::types::{ids::MemberId, index::Term};
+use crate::{
+    groups::{
+        storage::{Spool, SpoolPurpose},
+        types::{error::storage::StorageError, ids::MemberId, index::Term},
+    },
+    util::blob::Blob,
+};
 
 /// A snapshot up to this size is hashed in the receiving task, a larger one on a blocking thread.
 const VERIFIED_INLINE: usize = 64 << 10;
@@ -188,11 +194,32 @@ impl RaftNode {
         }
     }
 
+    /// Returns the destination for the body of a snapshot that this node admits.
+    pub(crate) fn snapshot_spool(&self, head: &[u8]) -> Result<Spool, RaftServeError> {
+        let head: SnapshotHeader = decode(head)?;
+        Ok(self.log().spool(SpoolPurpose::Snapshot(Some(head.hash))))
+    }
+
+    /// Stops the node, whose disk has refused a snapshot that it needs. Its member then reports the error.
+    pub(crate) async fn fail_by_disk(&self, error: StorageError) -> RaftServeError {
+        let failed = self.raft().with_state_machine(|machine| {
+            machine.fail_by_disk(error);
+            Box::pin(std::future::ready(()))
+        });
+        // It may have stopped already.
+        let _ = self.call(failed).await;
+        RaftServeError::Gone
+    }
+
     /// Verifies and installs a snapshot sent by [`Wire::snapshot`](super::Wire::snapshot).
-    pub(crate) async fn install(&self, head: Bytes, body: Bytes) -> Result<Bytes, RaftServeError> {
+    pub(crate) async fn install(&self, head: Bytes, body: Spool) -> Result<Bytes, RaftServeError> {
         let head: SnapshotHeader = decode(&head)?;
         self.check(&head.address)?;
         let meta = head.meta()?;
+        let body = match body.finish().await {
+            Ok(body) => body,
+            Err(error) => return Err(self.fail_by_disk(error).await),
+        };
         if head.len != body.len() as u64 || self.hash(body.clone()).await != Some(head.hash) {
             return Err(RaftServeError::Malformed);
         }
@@ -205,7 +232,7 @@ impl RaftNode {
         }
         self.check_snapshot_position(meta.last_log_id)?;
 
-        let body = SnapshotBody { bytes: body.into(), hash: head.hash, index: head.index };
+        let body = SnapshotBody { bytes: body, hash: head.hash, index: head.index };
         let snapshot = RaftSnapshot { meta, snapshot: body };
         if let Some(last) = snapshot.meta.last_log_id {
             if self.log().id_at(last.index) == Some(last) {
@@ -251,11 +278,11 @@ impl RaftNode {
         }
     }
 
-    async fn hash(&self, body: Bytes) -> Option<[u8; 32]> {
+    async fn hash(&self, body: Blob) -> Option<[u8; 32]> {
         if body.len() <= VERIFIED_INLINE {
-            return Some(*blake3::hash(&body).as_bytes());
+            return Some(body.hash());
         }
-        self.tasks().blocking("raft-verify", move || *blake3::hash(&body).as_bytes()).await
+        self.tasks().blocking("raft-verify", move || body.hash()).await
     }
 
     fn check(&self, address: &Address) -> Result<(), RaftServeError> {

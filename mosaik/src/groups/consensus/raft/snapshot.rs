@@ -6,20 +6,24 @@ use openraft::RaftSnapshotBuilder;
 use tokio::sync::oneshot;
 
 use super::{
+    log::RaftLog,
     replicated::{SnapshotSource, StateError},
     type_config::{CommittedLeader, RaftMembership, SnapshotMeta, Types},
 };
 use crate::{
-    groups::types::index::Index,
+    groups::{
+        storage::SpoolPurpose,
+        types::{error::storage::StorageError, index::Index},
+    },
     system::tasks::Tasks,
-    util::{rope::Rope, sync::Mutex},
+    util::{blob::Blob, sync::Mutex},
 };
 
-/// The content of a snapshot. It is kept encoded, for members that need it. It shares hashed keys, and a
-/// collection's long values, with the state.
+/// The content of a snapshot. It is kept encoded, for members that need it: in its file, if the log is on
+/// disk. In memory it shares hashed keys, and a collection's long values, with the state.
 #[derive(Clone, Debug)]
 pub(super) struct SnapshotBody {
-    pub(super) bytes: Rope,
+    pub(super) bytes: Blob,
     /// The blake3 hash of the bytes.
     pub(super) hash: [u8; 32],
     /// The index of the last command in the snapshot.
@@ -44,7 +48,7 @@ impl LatestSnapshot {
 
     /// Keeps the bytes of `copy` in place of its own, if they are equal. Returns its own, which take
     /// long to free.
-    pub(super) fn replace_bytes(&self, copy: SnapshotBody) -> Option<Rope> {
+    pub(super) fn replace_bytes(&self, copy: SnapshotBody) -> Option<Blob> {
         let mut current = self.0.lock();
         let kept = current.as_mut().filter(|kept| kept.snapshot.hash == copy.hash)?;
         Some(std::mem::replace(&mut kept.snapshot.bytes, copy.bytes))
@@ -91,23 +95,52 @@ pub(crate) enum SnapshotPurpose {
     Compaction,
 }
 
+/// The reason why a draft has not become a snapshot.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SnapshotError {
+    #[error(transparent)]
+    State(#[from] StateError),
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+    #[error("the state has panicked, or the node is ending")]
+    Interrupted,
+}
+
 impl Draft {
-    /// Encodes and hashes the state. Call it on a blocking thread.
-    pub(super) fn encode(self, purpose: SnapshotPurpose) -> Result<RaftSnapshot, StateError> {
-        let bytes = match purpose {
-            SnapshotPurpose::Transfer => self.state.into_inner().encode()?,
-            SnapshotPurpose::Compaction => self.state.into_inner().encode_restorable()?,
+    /// Encodes and hashes the state on blocking threads. If the log is on disk, the bytes go there.
+    pub(super) async fn encode(
+        self,
+        purpose: SnapshotPurpose,
+        log: &RaftLog,
+        tasks: &Tasks,
+    ) -> Result<RaftSnapshot, SnapshotError> {
+        let state = self.state.into_inner();
+        let (spool, check) = match purpose {
+            SnapshotPurpose::Transfer => (SpoolPurpose::Scratch, None),
+            SnapshotPurpose::Compaction => {
+                (SpoolPurpose::Snapshot(None), Some(state.restore_check()))
+            }
         };
-        let hash = bytes.hash();
-        let snapshot = SnapshotBody { bytes, hash, index: self.index };
-        Ok(RaftSnapshot { meta: self.meta, snapshot })
+        let encoded = log.spool(spool).fill(tasks, |out| state.encode(out)).await;
+        let encoded = encoded.ok_or(SnapshotError::Interrupted)??;
+
+        let index = self.index;
+        let finish = move || {
+            let bytes = match check {
+                Some(check) => check(encoded),
+                None => encoded,
+            };
+            bytes.map(|bytes| SnapshotBody { hash: bytes.hash(), bytes, index })
+        };
+        let snapshot = tasks.blocking("raft-snapshot", finish).await;
+        Ok(RaftSnapshot { meta: self.meta, snapshot: snapshot.ok_or(SnapshotError::Interrupted)?? })
     }
 }
 
 /// Hands openraft a finished snapshot, or builds one when openraft forces it.
 pub(super) enum Builder {
     Ready(Box<RaftSnapshot>),
-    Draft { draft: Option<Box<Draft>>, current: LatestSnapshot, tasks: Tasks },
+    Draft { draft: Option<Box<Draft>>, current: LatestSnapshot, log: RaftLog, tasks: Tasks },
 }
 
 impl RaftSnapshotBuilder<Types> for Builder {
@@ -116,14 +149,10 @@ impl RaftSnapshotBuilder<Types> for Builder {
     async fn build_snapshot(&mut self) -> Result<RaftSnapshot, io::Error> {
         match self {
             Self::Ready(snapshot) => Ok((**snapshot).clone()),
-            Self::Draft { draft, current, tasks } => {
+            Self::Draft { draft, current, log, tasks } => {
                 let draft = draft.take().ok_or_else(|| io::Error::other("made already"))?;
-                let encoded = tasks
-                    .blocking("raft-snapshot", || draft.encode(SnapshotPurpose::Compaction))
-                    .await;
-                let snapshot = encoded
-                    .unwrap_or_else(|| Err(StateError("the state panicked".into())))
-                    .map_err(io::Error::other)?;
+                let encoded = Box::pin(draft.encode(SnapshotPurpose::Compaction, log, tasks));
+                let snapshot = encoded.await.map_err(io::Error::other)?;
                 current.offer(snapshot.clone());
                 Ok(snapshot)
             }

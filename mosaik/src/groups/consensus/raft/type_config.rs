@@ -1,7 +1,8 @@
 //! Openraft's type configuration, and aliases for the types derived from it.
 
-use std::fmt;
+use std::{fmt, sync::Arc};
 
+use bytes::Bytes;
 use openraft::{
     ChangeMembers, EntryPayload, LogId, OptionalSend, RaftTypeConfig,
     impls::{BoxedErrorSource, InlineBatch},
@@ -14,6 +15,7 @@ use tokio::sync::oneshot;
 use super::runtime::Runtime;
 use crate::groups::{
     replica::state::LogPayload,
+    storage::{EntryContent, EvictableContent},
     types::{
         ids::MemberId,
         index::{Cursor, Term},
@@ -75,9 +77,18 @@ pub(super) fn term_of(id: &EntryId) -> Term {
 /// Returns the term and the item of an entry, or `None` for one of Raft itself.
 pub(super) fn into_item(entry: Entry) -> Option<(Term, LogPayload)> {
     match entry.payload {
-        EntryPayload::Normal(logged) => Some((term_of(&entry.log_id), logged.item)),
+        EntryPayload::Normal(logged) => {
+            debug_assert!(logged.evicted.is_none(), "the entry was not loaded");
+            Some((term_of(&entry.log_id), logged.item))
+        }
         EntryPayload::Blank | EntryPayload::Membership(_) => None,
     }
+}
+
+/// Returns the content that an entry lacks, and that [`RaftLog::load`](super::log::RaftLog::load) reads.
+pub(super) fn evicted_content(entry: &Entry) -> Option<&Arc<EvictableContent>> {
+    let EntryPayload::Normal(logged) = &entry.payload else { return None };
+    logged.evicted.as_ref()
 }
 
 /// The application data of a log entry. On the leader, `appended` reports the entry's position to
@@ -88,17 +99,43 @@ pub(super) struct EntryData {
     pub(super) item: LogPayload,
     #[serde(skip)]
     pub(super) appended: Option<oneshot::Sender<Cursor>>,
+    /// If present, it stands for `item`, which is empty. Such entries never leave the member.
+    #[serde(skip)]
+    pub(super) evicted: Option<Arc<EvictableContent>>,
 }
 
 impl EntryData {
     pub(super) fn new(item: LogPayload) -> Self {
-        Self { item, appended: None }
+        Self { item, appended: None, evicted: None }
+    }
+
+    pub(super) fn of_stored(content: EntryContent) -> Self {
+        match content {
+            EntryContent::Kept(bytes) => Self::new(LogPayload(bytes)),
+            EntryContent::Evictable(content) => {
+                Self { evicted: Some(content), ..Self::new(LogPayload(Bytes::new())) }
+            }
+        }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.evicted.as_ref().map_or(self.item.0.len(), |content| content.len)
+    }
+
+    /// See [`LogPayload::indices`].
+    pub(super) fn indices(&self) -> u64 {
+        self.evicted.as_ref().map_or_else(|| self.item.indices(), |content| content.indices)
+    }
+
+    /// See [`LogPayload::time_us`].
+    pub(super) fn time_us(&self) -> u64 {
+        self.evicted.as_ref().map_or_else(|| self.item.time_us(), |content| content.time_us)
     }
 }
 
 impl Clone for EntryData {
     fn clone(&self) -> Self {
-        Self::new(self.item.clone())
+        Self { evicted: self.evicted.clone(), ..Self::new(self.item.clone()) }
     }
 }
 

@@ -7,7 +7,7 @@ use futures::{Sink, Stream, future::BoxFuture};
 
 use crate::{
     groups::{consensus::pacing::Pacer, types::ids::MemberId},
-    util::rope::Rope,
+    util::blob::Blob,
 };
 
 /// The sending half of a long-lived stream of whole, ordered messages. A flush must send all
@@ -52,7 +52,7 @@ pub(crate) trait Wire: Send + Sync + 'static {
         &self,
         to: MemberId,
         head: Bytes,
-        body: Rope,
+        body: Blob,
         progress_limit: Duration,
         on_sent: Box<dyn Fn(usize) + Send>,
     ) -> BoxFuture<'static, Result<Bytes, WireError>>;

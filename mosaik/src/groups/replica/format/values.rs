@@ -13,6 +13,11 @@ pub(crate) trait ValueCheck: Send + Sync {
 
     fn state(&self, state: &[u8]) -> Result<(), String>;
 
+    /// Returns false if [`Self::state`] accepts any bytes.
+    fn checks_state(&self) -> bool {
+        true
+    }
+
     /// See [`Schema::has_lock`].
     fn state_has_lock(&self) -> bool {
         false
@@ -40,6 +45,10 @@ impl ValueCheck for MachineValues {
     fn state(&self, state: &[u8]) -> Result<(), String> {
         let Some(schema) = &self.state else { return Ok(()) };
         guarded(|| schema.check(state)).flatten()
+    }
+
+    fn checks_state(&self) -> bool {
+        self.state.is_some()
     }
 
     fn state_has_lock(&self) -> bool {

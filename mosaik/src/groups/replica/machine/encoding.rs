@@ -1,4 +1,6 @@
-//! Snapshot and digest helpers for states that are serde types.
+//! The encoding of states: helpers for serde types, and snapshots that are not in memory at once.
+
+use std::io;
 
 use bytes::Bytes;
 use serde::{Serialize, de::DeserializeOwned};
@@ -6,6 +8,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use crate::{
     id::Digest,
     schema::{self, DecodeError, EncodeError},
+    util::{blob::BlobReader, state_writer::StateWriter},
 };
 
 /// Encodes a state: for [`StateMachine::snapshot`](super::StateMachine::snapshot).
@@ -26,6 +29,8 @@ pub fn decode_state<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError>
 /// `HashSet` behind a wrapper (`#[serde(transparent)]`, `with = ...`) is not recognised, so such a
 /// machine needs its own `digest`.
 ///
+/// It holds about a tenth of a large map's encoding at a time, and serializes such a map up to 17 times.
+///
 /// ```
 /// use std::collections::HashMap;
 ///
@@ -37,5 +42,57 @@ pub fn decode_state<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError>
 /// assert_ne!(digest_state(&[1, 2]), digest_state(&[2, 1]));
 /// ```
 pub fn digest_state<T: Serialize + ?Sized>(state: &T) -> Result<Digest, EncodeError> {
-    schema::encode_for_digest(state).map(|bytes| Digest::hash(&bytes))
+    schema::hash_for_digest(state).map(Digest::from_bytes)
+}
+
+/// The destination of [`StateMachine::snapshot_into`](super::StateMachine::snapshot_into). For a member on
+/// disk, that is the snapshot's file.
+///
+/// Its [`io::Write`] serves other formats than serde's. That never fails: the member reports a failed disk.
+#[derive(derive_more::Debug)]
+#[debug("SnapshotWriter({} bytes)", _0.written())]
+pub struct SnapshotWriter<'a>(pub(super) &'a mut dyn StateWriter);
+
+impl SnapshotWriter<'_> {
+    /// Appends the bytes that [`encode_state`] returns.
+    pub fn encode<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<(), EncodeError> {
+        schema::encode_in_pieces(value, self.0)
+    }
+}
+
+impl io::Write for SnapshotWriter<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.put_divisible(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// The source of [`StateMachine::restore_from`](super::StateMachine::restore_from).
+///
+/// Its [`io::Read`] serves other formats than serde's.
+#[derive(derive_more::Debug)]
+#[debug("SnapshotReader({} bytes left)", input.len())]
+pub struct SnapshotReader<'a> {
+    pub(super) input: BlobReader<'a>,
+    /// True if the state is only decoded to see that it can be, and may lack the elements of its collections.
+    pub(super) is_trial: bool,
+}
+
+impl SnapshotReader<'_> {
+    /// Reads the next value that [`SnapshotWriter::encode`] has written.
+    pub fn decode<T: DeserializeOwned>(&mut self) -> Result<T, DecodeError> {
+        schema::read(&mut self.input, self.is_trial)
+    }
+}
+
+impl io::Read for SnapshotReader<'_> {
+    fn read(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+        let count = self.input.peek(1)?.read(bytes)?;
+        self.input.consume(count);
+        Ok(count)
+    }
 }

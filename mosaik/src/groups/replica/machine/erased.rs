@@ -16,7 +16,7 @@ use crate::{
     },
     id::{Digest, PeerId},
     schema::{DecodeError, EncodeError},
-    util::rope::RopeBuilder,
+    util::{blob::BlobSlice, state_writer::StateWriter},
 };
 
 /// Receives the first index and the response of a call, and the note that a replay of it will get.
@@ -70,18 +70,24 @@ pub(crate) trait ErasedMachine: Send + Sync {
 
     /// Replaces the state with a snapshot taken after the command at `index`. On an error the state
     /// is unchanged.
-    fn restore(&mut self, bytes: &[u8], index: Index) -> Result<(), DecodeError>;
+    fn restore(&mut self, bytes: BlobSlice<'_>, index: Index) -> Result<(), DecodeError>;
 
     /// Like [`Self::restore`], before [`Self::set_format`] with this binding. `is_same` is true if only the
     /// format of the state changes.
     fn load(
         &mut self,
         _: &FormatBinding,
-        bytes: &[u8],
+        bytes: BlobSlice<'_>,
         index: Index,
         _is_same: bool,
     ) -> Result<(), DecodeError> {
         self.restore(bytes, index)
+    }
+
+    /// Returns true if a trial that holds no second state shows that a snapshot can be decoded. False proves
+    /// nothing.
+    fn passes_trial(&self, _: BlobSlice<'_>) -> bool {
+        false
     }
 
     /// Returns `None` for a machine that undoes a panic of the user's code by itself.
@@ -148,8 +154,8 @@ pub(crate) trait FrozenMachine: Send + Sync {
     fn encode(&self) -> Result<Bytes, EncodeError>;
 
     /// Appends what [`Self::encode`] returns.
-    fn encode_into(&self, out: &mut RopeBuilder) -> Result<(), EncodeError> {
-        out.share(self.encode()?);
+    fn encode_into(&self, out: &mut dyn StateWriter) -> Result<(), EncodeError> {
+        out.put_rope(&self.encode()?.into());
         Ok(())
     }
 

@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::{
     ApplyContext, ErasedMachine, FrozenMachine, MachinePanic, ResponseSink, RewindableMachine,
-    SavedState, StateMachine, digest_state, outbox,
+    SavedState, SnapshotWriter, StateMachine, digest_state, outbox,
     recorder::{CallResults, MemberRecorder, RecordedValue},
     round_trip,
 };
@@ -27,7 +27,7 @@ use crate::{
         varint,
     },
     system::panics::guarded,
-    util::sync::RwLock,
+    util::{blob::BlobSlice, state_writer::StateWriter, sync::RwLock},
 };
 
 /// The number of commands after which the write lock is released for readers. A batch is never
@@ -40,11 +40,25 @@ struct FrozenState<M> {
     zone: Option<&'static ZoneLabel>,
 }
 
+impl<M> FrozenState<M> {
+    /// Runs the user's code that encodes the state.
+    fn encoding<T>(
+        &self,
+        encode: impl FnOnce(&M) -> Result<T, EncodeError>,
+    ) -> Result<T, EncodeError> {
+        let redacted = || encode(&self.state).map_err(EncodeError::redacted);
+        guarded(|| sealed::within(self.zone, || json::as_state(redacted)))
+            .unwrap_or(Err(EncodeError::Refused))
+    }
+}
+
 impl<M: StateMachine> FrozenMachine for FrozenState<M> {
     fn encode(&self) -> Result<Bytes, EncodeError> {
-        let snapshot = || self.state.snapshot().map_err(EncodeError::redacted);
-        let encode = || sealed::within(self.zone, || json::as_state(snapshot));
-        guarded(encode).unwrap_or(Err(EncodeError::Refused))
+        self.encoding(M::snapshot)
+    }
+
+    fn encode_into(&self, out: &mut dyn StateWriter) -> Result<(), EncodeError> {
+        self.encoding(|state| state.snapshot_into(&mut SnapshotWriter(out)))
     }
 
     fn digest(&self) -> Result<Digest, EncodeError> {
@@ -54,7 +68,7 @@ impl<M: StateMachine> FrozenMachine for FrozenState<M> {
 
     fn deep_copy(&self) -> Option<Box<dyn FrozenMachine>> {
         let bytes = self.encode().ok()?;
-        let decode = || sealed::within(self.zone, || round_trip::restore::<M>(&bytes));
+        let decode = || sealed::within(self.zone, || round_trip::restore::<M>((&bytes).into()));
         let Ok(Ok(copy)) = guarded(decode) else { return None };
         Some(Box::new(Self { state: Arc::new(copy), zone: self.zone }))
     }
@@ -395,12 +409,18 @@ impl<M: StateMachine> ErasedMachine for MachineHost<M> {
         Box::new(FrozenState { state: self.published.current(), zone: self.zone })
     }
 
-    fn restore(&mut self, bytes: &[u8], index: Index) -> Result<(), DecodeError> {
+    fn restore(&mut self, bytes: BlobSlice<'_>, index: Index) -> Result<(), DecodeError> {
         let refused = |message: String| -> DecodeError { serde::de::Error::custom(message) };
         let state = guarded(|| sealed::within(self.zone, || round_trip::restore::<M>(bytes)));
         let state = state.map_err(refused)??;
         self.replace(Arc::new(state), index);
         Ok(())
+    }
+
+    /// The code of a hand-written machine sees the emptied collections, so its trial would prove nothing.
+    fn passes_trial(&self, bytes: BlobSlice<'_>) -> bool {
+        let trial = || round_trip::read::<M>(bytes, true).is_some();
+        M::__state_schema().is_some() && guarded(|| sealed::within(self.zone, trial)) == Ok(true)
     }
 
     fn rewindable(&mut self) -> Option<&mut dyn RewindableMachine> {

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 pub use context::ApplyContext;
 pub(crate) use context::{FirstExecution, unknown_caller};
-pub use encoding::{decode_state, digest_state, encode_state};
+pub use encoding::{SnapshotReader, SnapshotWriter, decode_state, digest_state, encode_state};
 pub(crate) use erased::{
     ErasedMachine, FrozenMachine, MachinePanic, ResponseSink, RewindableMachine, SavedState,
 };
@@ -37,6 +37,7 @@ use crate::{
     groups::types::preference::LeadershipPreference,
     id::{Digest, UniqueId},
     schema::{DecodeError, EncodeError, Schema, schema_of},
+    util::{hasher::BackgroundHasher, state_writer::in_batches},
 };
 
 /// A replicated state machine: a value, the commands that change it, and the queries that read it.
@@ -194,6 +195,24 @@ pub trait StateMachine: Sized + Clone + Send + Sync + 'static {
     /// which gets a snapshot again.
     fn restore(bytes: &[u8]) -> Result<Self, DecodeError>;
 
+    /// Writes the encoding of [`snapshot`](StateMachine::snapshot) piece by piece. With this method and
+    /// [`restore_from`](StateMachine::restore_from), a member on disk never holds that encoding in memory.
+    /// Default: writes the result of `snapshot`.
+    ///
+    /// For serde types, the bodies of the two are `out.encode(&self.0)` and `input.decode().map(Self)`.
+    fn snapshot_into(&self, out: &mut SnapshotWriter<'_>) -> Result<(), EncodeError> {
+        out.0.put_rope(&self.snapshot()?.into());
+        Ok(())
+    }
+
+    /// Like [`restore`](StateMachine::restore), from a snapshot that is read piece by piece.
+    ///
+    /// If this fails, leaves bytes unread, or returns a state with another encoding, the member reads the whole
+    /// snapshot into memory and calls `restore`. Default: fails.
+    fn restore_from(_input: &mut SnapshotReader<'_>) -> Result<Self, DecodeError> {
+        Err(DecodeError::Refused("the machine has only `restore`".into()))
+    }
+
     /// Returns a digest of the state, which members compare after writes; one that differs loads the
     /// leader's state. Equal states must have equal digests, and the digest must cover all that a
     /// command can change. If this fails or panics, the member is left out of that comparison.
@@ -202,7 +221,12 @@ pub trait StateMachine: Sized + Clone + Send + Sync + 'static {
     /// state with a `HashMap` or `HashSet`, whose order differs between members. For serde types:
     /// [`digest_state`].
     fn digest(&self) -> Result<Digest, EncodeError> {
-        self.snapshot().map(|bytes| Digest::hash(&bytes))
+        let mut hasher = BackgroundHasher::new();
+        in_batches(
+            |out| self.snapshot_into(&mut SnapshotWriter(out)),
+            |batch| hasher.update(batch),
+        )?;
+        Ok(Digest::from_bytes(hasher.finish()))
     }
 
     /// Restates a state as commands, for a [replay](crate::guide::quorums#limits) between halves that

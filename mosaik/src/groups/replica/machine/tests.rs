@@ -67,9 +67,9 @@ fn machine_applies_reads_snapshots_and_restores() {
     published.read(|sum, index| assert_eq!((sum.0, index), (204, Index(203))));
     assert_ne!(frozen.digest(), hosted.freeze().digest());
 
-    hosted.restore(&frozen.encode().unwrap(), Index(200)).unwrap();
+    hosted.restore((&frozen.encode().unwrap()).into(), Index(200)).unwrap();
     published.read(|sum, index| assert_eq!((sum.0, index), (200, Index(200))));
-    assert!(hosted.restore(&[0xff], Index(1)).is_err());
+    assert!(hosted.restore((&[0xff]).into(), Index(1)).is_err());
     assert_eq!(published.index(), 200);
     hosted.publish(Index(207));
     assert_eq!(published.index(), 207);

@@ -182,6 +182,10 @@ impl LogPayload {
         Some(runs.next()?.traces.is_accepted())
     }
 
+    pub(crate) fn is_backup(&self) -> bool {
+        self.0.first() == Some(&BACKUP)
+    }
+
     pub(crate) fn is_timer(&self) -> bool {
         self.0.first() == Some(&TIMER)
     }
@@ -199,7 +203,7 @@ impl LogPayload {
 
     /// Returns the number by which the entry advances the application index.
     pub(crate) fn indices(&self) -> u64 {
-        if self.0.first() == Some(&BACKUP)
+        if self.is_backup()
             && let Some(DecodedPayload::Backup(part)) = self.content()
         {
             return part.indices;

@@ -30,7 +30,6 @@ pub(crate) use replica::{Replica, ReplicaFactory};
 pub(crate) use services::{ServiceState, TimerPeriod};
 pub(crate) use session::MAX_RESPONSES;
 pub(crate) use snapshot::{
-    FrozenReplica, LogTime, RestoreError, StateOrigin, logged_format, machine_state,
-    operator_marks, without_hashed_keys,
+    FrozenReplica, LogTime, RestoreError, StateOrigin, logged_format, machine_state, operator_marks,
 };
 pub(crate) use start::StartState;

@@ -38,6 +38,7 @@ use crate::{
     schema::sealed::ZoneLabel,
     system::spans::SpanIds,
     trace,
+    util::blob::BlobSlice,
 };
 
 /// A state machine together with the client sessions and the status of its incarnation.
@@ -234,8 +235,8 @@ impl Replica {
                 }
             }
             Some(DecodedPayload::Control(control)) => self.control(control, out),
-            Some(DecodedPayload::Start(part)) => self.take_start(part),
-            Some(DecodedPayload::Backup(part)) => self.take_backup(part),
+            Some(DecodedPayload::Start(part)) => self.take_start(part, item),
+            Some(DecodedPayload::Backup(part)) => self.take_backup(part, item),
             Some(DecodedPayload::Switch(to)) => self.take_switch(to),
             // Its sender plans again.
             Some(DecodedPayload::Replay(_, generation)) if generation != self.binding().1 => {
@@ -378,18 +379,49 @@ impl Replica {
 
     /// Replaces the state with a snapshot, and adds the kept outcomes of the session selected by
     /// [`Replica::report_to`] to `out`. On an error nothing has changed.
-    pub(crate) fn restore(
+    pub(crate) fn restore<'a>(
         &mut self,
-        bytes: &[u8],
+        bytes: impl Into<BlobSlice<'a>>,
         out: &mut Vec<ApplyOutcome>,
     ) -> Result<(), RestoreError> {
-        let (status, machine) = snapshot::split(bytes)?;
-        let logged = status.switches.agreed().cloned();
-        let format = match logged {
-            Some(format) => format,
-            None => self.machine.format_of(status.version)?,
-        };
+        let (status, machine) = snapshot::split(bytes.into(), true)?;
+        self.load(status, machine, out)
+    }
 
+    /// Like [`Self::restore`], for a replica that only tries the machine's part.
+    pub(crate) fn restore_machine(&mut self, bytes: BlobSlice<'_>) -> Result<(), RestoreError> {
+        let (status, machine) = snapshot::split(bytes, false)?;
+        self.load(status, machine, &mut Vec::new())
+    }
+
+    /// See [`ErasedMachine::passes_trial`]. Only a snapshot in a file gets a trial: a whole decoding also
+    /// verifies the round trip, and the other snapshots are small or in memory anyway.
+    pub(crate) fn passes_trial(&self, bytes: BlobSlice<'_>) -> bool {
+        snapshot::split(bytes, false).is_ok_and(|(status, machine)| {
+            self.format_of(&status).is_ok_and(|format| self.state_passes_trial(&format, machine))
+        })
+    }
+
+    /// Like [`Self::passes_trial`], for the machine's part alone.
+    pub(crate) fn state_passes_trial(&self, format: &Arc<Format>, state: BlobSlice<'_>) -> bool {
+        state.is_stored() && self.machine.passes_trial_in(format, state)
+    }
+
+    /// Returns the format of a snapshot with this status.
+    fn format_of(&self, status: &ReplicaStatus) -> Result<Arc<Format>, RestoreError> {
+        match status.switches.agreed() {
+            Some(format) => Ok(format.clone()),
+            None => self.machine.format_of(status.version),
+        }
+    }
+
+    fn load(
+        &mut self,
+        status: ReplicaStatus,
+        machine: BlobSlice<'_>,
+        out: &mut Vec<ApplyOutcome>,
+    ) -> Result<(), RestoreError> {
+        let format = self.format_of(&status)?;
         self.machine.load(&format, machine, status.applied.index())?;
         self.sharing.on_restored(machine.len());
         self.begin_with(status);

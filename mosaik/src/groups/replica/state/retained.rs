@@ -6,7 +6,7 @@ use crate::{
         ids::IncarnationId,
         index::{Index, Term},
     },
-    util::rope::Rope,
+    util::blob::{Blob, BlobSlice},
 };
 
 /// The last snapshot and the later entries of a stopped Raft node.
@@ -15,15 +15,20 @@ pub(crate) struct RetainedLog {
     pub(crate) incarnation: IncarnationId,
     /// The term of the last entry.
     pub(crate) term: Term,
-    pub(crate) snapshot: Option<Rope>,
+    pub(crate) snapshot: Option<Blob>,
     pub(crate) entries: Vec<(Term, LogPayload)>,
+    /// The reason why the entries could not be read from the disk.
+    pub(crate) error: Option<String>,
     /// The index of the last command that is known to be committed.
     pub(crate) committed: Index,
 }
 
 impl RetainedLog {
     pub(crate) fn apply_to(&self, replica: Replica) -> Result<FrozenReplica, RestoreError> {
-        apply_log(replica, self.snapshot.as_ref().map(Rope::to_bytes).as_deref(), &self.entries)
+        match &self.error {
+            Some(error) => Err(RestoreError::Storage(error.clone())),
+            None => apply_log(replica, self.snapshot.as_ref().map(Into::into), &self.entries),
+        }
     }
 }
 
@@ -31,7 +36,7 @@ impl RetainedLog {
 /// block.
 pub(crate) fn apply_log(
     mut replica: Replica,
-    snapshot: Option<&[u8]>,
+    snapshot: Option<BlobSlice<'_>>,
     entries: &[(Term, LogPayload)],
 ) -> Result<FrozenReplica, RestoreError> {
     let mut outcomes = Vec::new();

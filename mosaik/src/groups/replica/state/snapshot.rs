@@ -4,7 +4,7 @@
 //! services if there is one, the header, the call history, and the machine's own encoding. All but that follow their length (8 bytes, little-endian). The Raft
 //! layer checks the bytes for corruption.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::{collections::VecDeque, io, sync::Arc};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
@@ -36,7 +36,11 @@ use crate::{
     },
     id::{Digest, PeerId},
     schema::{self, DecodeError, EncodeError},
-    util::rope::{Rope, RopeBuilder},
+    util::{
+        blob::BlobSlice,
+        rope::{Rope, RopeBuilder},
+        state_writer::StateWriter,
+    },
 };
 
 /// A replica could not be restored. It is unchanged, unless the error comes from a rebuild.
@@ -46,6 +50,9 @@ pub(crate) enum RestoreError {
     Version(u8),
     #[error("the snapshot's head is damaged")]
     Malformed,
+    /// The text is that of a storage error.
+    #[error("{0}")]
+    Storage(String),
     #[error(
         "the state machine refused the snapshot: {0}; if an earlier release of mosaik wrote it, upgrade \
          mosaik first, with unchanged types"
@@ -70,6 +77,12 @@ pub(crate) enum RestoreError {
     /// The program does not hold a format of this version.
     #[error("{}", unheld(*.0, .1))]
     Format(u32, FormatRefusal),
+}
+
+impl From<io::Error> for RestoreError {
+    fn from(error: io::Error) -> Self {
+        Self::Storage(error.to_string())
+    }
 }
 
 impl RestoreError {
@@ -311,12 +324,13 @@ impl FrozenReplica {
 
     /// Encodes the state as a snapshot.
     pub(crate) fn encode(self) -> Result<Rope, EncodeError> {
-        Ok(self.encode_measured()?.0)
+        let mut snapshot = RopeBuilder::default();
+        self.encode_into(&mut snapshot).map(|_| snapshot.finish())
     }
 
-    /// Like [`Self::encode`], with the size of the machine's part.
-    pub(crate) fn encode_measured(self) -> Result<(Rope, usize), EncodeError> {
-        self.encode_with(&self.status)
+    /// Like [`Self::encode`]. Returns the size of the machine's part.
+    pub(crate) fn encode_into(&self, out: &mut dyn StateWriter) -> Result<usize, EncodeError> {
+        self.encode_with(&self.status, out)
     }
 
     /// Encodes the snapshot that a child of the incarnation `parent` starts from.
@@ -328,12 +342,18 @@ impl FrozenReplica {
         let mut status =
             ReplicaStatus { open: true, dissolved: false, yielded_to: None, ..self.status.clone() };
         status.history.reform(parent, now_us);
-        Ok(self.encode_with(&status)?.0)
+
+        let mut snapshot = RopeBuilder::default();
+        self.encode_with(&status, &mut snapshot).map(|_| snapshot.finish())
     }
 
-    fn encode_with(&self, status: &ReplicaStatus) -> Result<(Rope, usize), EncodeError> {
-        let mut snapshot = RopeBuilder::default();
-        let out = &mut snapshot;
+    fn encode_with(
+        &self,
+        status: &ReplicaStatus,
+        snapshot: &mut dyn StateWriter,
+    ) -> Result<usize, EncodeError> {
+        let mut head = RopeBuilder::default();
+        let out = &mut head;
         let has_switched = status.switches.generation > 0;
         let formats = if has_switched { status.switches.encode() } else { Bytes::new() };
         let layout = SnapshotLayout {
@@ -360,11 +380,10 @@ impl FrozenReplica {
         put_section(out, |out| out.buffer().put(header));
         put_section(out, |out| status.history.encode(out.buffer()))?;
 
-        let head_bytes = out.len();
-        self.machine.encode_into(&mut snapshot)?;
-        let snapshot = snapshot.finish();
-        let machine_bytes = snapshot.len() - head_bytes;
-        Ok((snapshot, machine_bytes))
+        snapshot.put_rope(&head.finish());
+        let head_bytes = snapshot.written();
+        self.machine.encode_into(snapshot)?;
+        Ok(snapshot.written() - head_bytes)
     }
 
     /// Drops the sessions, as an injected fault.
@@ -420,76 +439,68 @@ impl FrozenReplica {
 
 /// Returns the index of a snapshot's last command, the machine's version and bytes, and whether the
 /// snapshot holds keys of calls, periods of timers or a date that was set back.
-pub(crate) fn machine_state(snapshot: &Bytes) -> Result<(Index, u32, Bytes, bool), RestoreError> {
-    let (status, machine) = split(snapshot)?;
+pub(crate) fn machine_state(
+    snapshot: BlobSlice<'_>,
+) -> Result<(Index, u32, BlobSlice<'_>, bool), RestoreError> {
+    let (status, machine) = split(snapshot, true)?;
     let has_services = status.services.is_some_and(|services| !services.is_empty());
-    Ok((
-        status.applied.index(),
-        status.version,
-        snapshot.slice_ref(machine),
-        has_services || status.ahead_us > 0,
-    ))
+    Ok((status.applied.index(), status.version, machine, has_services || status.ahead_us > 0))
 }
 
 /// Returns the format of a snapshot that follows a switch.
-pub(crate) fn logged_format(snapshot: &[u8]) -> Option<Arc<Format>> {
+pub(crate) fn logged_format(snapshot: BlobSlice<'_>) -> Option<Arc<Format>> {
     let (_, switches, _) = split_switches(snapshot).ok()?;
     switches.agreed().cloned()
 }
 
-/// Returns a snapshot for a trial of the machine's part. Hashed keys would only cost memory and time there.
-pub(crate) fn without_hashed_keys(snapshot: &Rope) -> Bytes {
-    let head = snapshot.head();
-    let Ok((SnapshotLayout { has_hashed_keys: true, .. }, _, services)) = split_switches(&head)
-    else {
-        return snapshot.to_bytes();
-    };
-    let Some(length) = services.first_chunk() else { return snapshot.to_bytes() };
-
-    let start = head.len() - services.len();
-    let end = start + length.len() + u64::from_le_bytes(*length) as usize;
-    let mut trial = Vec::with_capacity(start + length.len() + snapshot.len() - end);
-    trial.put(&head[..start]);
-    trial.put_u64_le(0);
-    snapshot.copy_range(end..snapshot.len(), &mut trial);
-    trial.into()
-}
-
 /// Returns the marks at the start of a snapshot.
-pub(crate) fn operator_marks(snapshot: &[u8]) -> Option<OperatorMarks> {
-    marks_of(SnapshotLayout::take(snapshot).ok()?.0)
+pub(crate) fn operator_marks(snapshot: BlobSlice<'_>) -> Option<OperatorMarks> {
+    marks_of(split_layout(snapshot).ok()?.0)
 }
 
 fn marks_of(layout: SnapshotLayout) -> Option<OperatorMarks> {
     layout.marks.map(|(scrubbed_us, is_frozen)| OperatorMarks { scrubbed_us, is_frozen })
 }
 
-/// Returns a snapshot's layout, its switches, and the bytes after them.
-fn split_switches(bytes: &[u8]) -> Result<(SnapshotLayout, FormatSwitches, &[u8]), RestoreError> {
-    let (layout, rest) = SnapshotLayout::take(bytes).map_err(|error| match error {
+fn split_layout(bytes: BlobSlice<'_>) -> Result<(SnapshotLayout, BlobSlice<'_>), RestoreError> {
+    let head = bytes.split_at(SnapshotLayout::MAX_BYTES).0.to_cow()?;
+    let (layout, rest) = SnapshotLayout::take(&head).map_err(|error| match error {
         LayoutError::Unknown(number) => RestoreError::Version(number),
         LayoutError::Truncated => RestoreError::Malformed,
     })?;
+    Ok((layout, bytes.split_at(head.len() - rest.len()).1))
+}
+
+/// Returns a snapshot's layout, its switches, and the bytes after them.
+fn split_switches(
+    bytes: BlobSlice<'_>,
+) -> Result<(SnapshotLayout, FormatSwitches, BlobSlice<'_>), RestoreError> {
+    let (layout, rest) = split_layout(bytes)?;
     if !layout.has_formats {
         return Ok((layout, FormatSwitches::default(), rest));
     }
 
-    let (formats, rest) = section(rest).ok_or(RestoreError::Malformed)?;
-    let switches = match formats {
+    let (formats, rest) = section(rest)?;
+    let switches = match &*formats.to_cow()? {
         [] if layout.has_services => FormatSwitches::default(),
         formats => FormatSwitches::decode(formats).ok_or(RestoreError::Malformed)?,
     };
     Ok((layout, switches, rest))
 }
 
-/// Splits a snapshot into the decoded status and the machine's bytes.
-pub(super) fn split(bytes: &[u8]) -> Result<(ReplicaStatus, &[u8]), RestoreError> {
+/// Splits a snapshot into the decoded status and the machine's bytes. Without `needs_keys`, services with
+/// hashed keys are left out, since those may take hundreds of megabytes.
+pub(super) fn split(
+    bytes: BlobSlice<'_>,
+    needs_keys: bool,
+) -> Result<(ReplicaStatus, BlobSlice<'_>), RestoreError> {
     let (layout, switches, rest) = split_switches(bytes)?;
-    let services = if layout.has_services { section(rest) } else { Some((&[][..], rest)) };
-    let (services, rest) = services.ok_or(RestoreError::Malformed)?;
-    let (head, rest) = section(rest).ok_or(RestoreError::Malformed)?;
+    let (services, rest) = if layout.has_services { section(rest)? } else { rest.split_at(0) };
+    let services =
+        if needs_keys || !layout.has_hashed_keys { services.to_cow()? } else { Default::default() };
+    let (head, rest) = section(rest)?;
     let mut status =
-        ReplicaStatus::decode(head, services, layout).ok_or(RestoreError::Malformed)?;
+        ReplicaStatus::decode(&head.to_cow()?, &services, layout).ok_or(RestoreError::Malformed)?;
     status.switches = switches;
 
     if !layout.has_history {
@@ -500,8 +511,8 @@ pub(super) fn split(bytes: &[u8]) -> Result<(ReplicaStatus, &[u8]), RestoreError
         return Ok((status, rest));
     }
 
-    let (history, machine) = section(rest).ok_or(RestoreError::Malformed)?;
-    status.history = CallHistory::decode(history).ok_or(RestoreError::Malformed)?;
+    let (history, machine) = section(rest)?;
+    status.history = CallHistory::decode(&history.to_cow()?).ok_or(RestoreError::Malformed)?;
     Ok((status, machine))
 }
 
@@ -518,7 +529,6 @@ fn put_section<T>(out: &mut RopeBuilder, write: impl FnOnce(&mut RopeBuilder) ->
 }
 
 /// Splits off bytes that follow their length.
-fn section(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (len, rest) = bytes.split_first_chunk()?;
-    rest.split_at_checked(usize::try_from(u64::from_le_bytes(*len)).ok()?)
+fn section(bytes: BlobSlice<'_>) -> Result<(BlobSlice<'_>, BlobSlice<'_>), RestoreError> {
+    bytes.split_section()?.ok_or(RestoreError::Malformed)
 }

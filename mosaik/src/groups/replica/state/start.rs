@@ -1,5 +1,7 @@
 //! Replicates a group's start state, or a backup, through the log in parts.
 
+use std::{io, sync::Arc};
+
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use super::{LogPayload, ServiceState};
@@ -10,7 +12,10 @@ use crate::{
     },
     id::Digest,
     schema::EncodeError,
-    util::rope::RopeBuilder,
+    util::{
+        blob::{Blob, BlobReader, BlobSlice, Concatenation, PartSource},
+        rope::RopeBuilder,
+    },
 };
 
 /// The most bytes of the start state in one log entry; the rest go in further entries.
@@ -39,10 +44,10 @@ pub(super) fn split_generation(word: u64) -> (u64, u8) {
 }
 
 /// The encoded state that a group starts with.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub(crate) struct StartState {
     digest: Digest,
-    pub(super) bytes: Bytes,
+    pub(super) bytes: Concatenation,
     /// The version of the machine.
     pub(crate) version: u32,
     /// The number of indices that the last part consumes, so that none in a backup is used again.
@@ -56,31 +61,54 @@ impl StartState {
     pub(crate) fn of(machine: &dyn FrozenMachine) -> Result<Self, EncodeError> {
         let bytes = machine.encode()?;
         let digest = machine.digest().unwrap_or_else(|_| Digest::hash(&bytes));
+        let bytes = bytes.into();
         Ok(Self { digest, bytes, version: 0, indices: 0, generation: 0, has_services: false })
     }
 
     /// Hashes the state of a backup whose last command is `index`. Call it on a blocking thread.
     pub(crate) fn of_backup(
-        (index, state, services): (Index, Bytes, ServiceState),
+        (index, state, services): (Index, Concatenation, ServiceState),
         version: u32,
         generation: u8,
-    ) -> Self {
+    ) -> io::Result<Self> {
         let has_services = !services.is_empty();
         let indices = index.next().0;
         let bytes = if has_services { with_services(&services, state) } else { state };
-        Self { digest: Digest::hash(&bytes), bytes, version, indices, generation, has_services }
-    }
 
-    /// Returns the state of a backup's services, if it has one, and the machine's state.
-    pub(super) fn split(&self) -> Option<(Option<ServiceState>, &[u8])> {
-        if !self.has_services {
-            return Some((None, &self.bytes));
+        let mut hasher = blake3::Hasher::new();
+        let mut reader = BlobReader::new(bytes.slice());
+        while let part @ [_, ..] = reader.peek(1)? {
+            hasher.update(part);
+            let used = part.len();
+            reader.consume(used);
         }
 
-        let has_hashed_keys = self.bytes.starts_with(HAS_HASHED_KEYS);
-        let bytes = self.bytes.strip_prefix(HAS_HASHED_KEYS).unwrap_or(&self.bytes);
-        let (services, state) = ServiceState::take(bytes, has_hashed_keys).ok()?;
-        Some((Some(services), state))
+        let digest = Digest::from_bytes(hasher.finalize().into());
+        Ok(Self { digest, bytes, version, indices, generation, has_services })
+    }
+
+    /// Returns the state of a backup's services, if it has one, and the machine's state. It may block.
+    pub(super) fn split(&self) -> Option<(Option<ServiceState>, BlobSlice<'_>)> {
+        let bytes = self.bytes.slice();
+        if !self.has_services {
+            return Some((None, bytes));
+        }
+
+        let mut reader = BlobReader::new(bytes);
+        let has_hashed_keys = reader.peek(HAS_HASHED_KEYS.len()).ok()?.starts_with(HAS_HASHED_KEYS);
+        if has_hashed_keys {
+            reader.consume(HAS_HASHED_KEYS.len());
+        }
+        let services =
+            reader.parse(|bytes| ServiceState::take(bytes, has_hashed_keys)).ok()?.ok()?;
+        Some((Some(services), bytes.split_at(bytes.len() - reader.len()).1))
+    }
+
+    /// Returns true if it is the encoding of this machine.
+    pub(super) fn is_encoding_of(&self, machine: &dyn FrozenMachine) -> bool {
+        machine
+            .encode()
+            .is_ok_and(|own| self.bytes.slice().to_cow().is_ok_and(|bytes| own == *bytes))
     }
 
     pub(crate) fn size(&self) -> usize {
@@ -94,35 +122,37 @@ impl StartState {
 
     /// Returns the log entries that carry the state; none if it exceeds [`MAX_PARTS`].
     pub(crate) fn items(&self, time_us: u64) -> impl Iterator<Item = LogPayload> + '_ {
-        self.parts().map(move |part| LogPayload::start(time_us, &part))
+        (0..self.part_count()).map(move |number| {
+            LogPayload::start(time_us, &self.part(number).expect("a start state is in memory"))
+        })
     }
 
-    /// Returns the encoded parts.
-    pub(crate) fn parts(&self) -> impl Iterator<Item = Bytes> + '_ {
+    pub(crate) fn part_count(&self) -> u32 {
         let parts = self.bytes.len().div_ceil(PART_BYTES).max(1);
-        let parts = u32::try_from(parts).ok().filter(|parts| *parts <= MAX_PARTS).unwrap_or(0);
+        u32::try_from(parts).ok().filter(|parts| *parts <= MAX_PARTS).unwrap_or(0)
+    }
 
-        (0..parts).map(move |number| {
-            let begin = number as usize * PART_BYTES;
-            let end = self.bytes.len().min(begin + PART_BYTES);
-            let part = &self.bytes[begin..end];
+    /// Returns an encoded part. It blocks if the state is in a file.
+    pub(crate) fn part(&self, number: u32) -> io::Result<Bytes> {
+        let parts = self.part_count();
+        let begin = number as usize * PART_BYTES;
+        let part = self.bytes.slice().range(begin..begin + PART_BYTES).to_cow()?;
 
-            let mut body = BytesMut::with_capacity(HEAD_BYTES + part.len());
-            body.put_slice(self.digest.as_bytes());
-            body.put_u32_le(number);
-            body.put_u32_le(parts);
-            body.put_u32_le(self.version);
-            let flag = if self.has_services { HAS_SERVICES } else { 0 };
-            let indices = if number + 1 == parts { self.indices } else { 0 };
-            body.put_u64_le(join_generation(indices, self.generation | flag));
-            body.put_slice(part);
-            body.freeze()
-        })
+        let mut body = BytesMut::with_capacity(HEAD_BYTES + part.len());
+        body.put_slice(self.digest.as_bytes());
+        body.put_u32_le(number);
+        body.put_u32_le(parts);
+        body.put_u32_le(self.version);
+        let flag = if self.has_services { HAS_SERVICES } else { 0 };
+        let indices = if number + 1 == parts { self.indices } else { 0 };
+        body.put_u64_le(join_generation(indices, self.generation | flag));
+        body.put_slice(&part);
+        Ok(body.freeze())
     }
 }
 
 /// Puts the state of the services before that of the machine.
-fn with_services(services: &ServiceState, state: Bytes) -> Bytes {
+fn with_services(services: &ServiceState, state: Concatenation) -> Concatenation {
     let mut out = RopeBuilder::default();
     if services.has_hashed_keys() {
         out.buffer().put(HAS_HASHED_KEYS);
@@ -131,8 +161,10 @@ fn with_services(services: &ServiceState, state: Bytes) -> Bytes {
     let encoded = services.encode_into(&mut out);
     debug_assert_eq!(encoded, Ok(()));
 
-    out.share(state);
-    out.finish().to_bytes()
+    let mut whole = Concatenation::from(Blob::Memory(out.finish()));
+    let range = 0..state.len();
+    whole.push(Arc::new(state), range);
+    whole
 }
 
 /// The part of a start state in one log entry.
@@ -184,12 +216,19 @@ impl<'a> StartPart<'a> {
 pub(super) struct StartStateAssembler {
     digest: Option<Digest>,
     next: u32,
-    bytes: BytesMut,
+    /// It shares the log entries.
+    bytes: Concatenation,
+    /// The entry of the last part.
+    last: Bytes,
 }
 
 impl StartStateAssembler {
-    /// Adds the next part, and returns the state once it is complete.
-    pub(super) fn add(&mut self, part: StartPart<'_>) -> Option<StartState> {
+    /// Adds the next part, which ends this entry. Returns the state once it is complete.
+    pub(super) fn add(
+        &mut self,
+        part: StartPart<'_>,
+        LogPayload(entry): &LogPayload,
+    ) -> Option<StartState> {
         if part.number == 0 {
             *self = Self { digest: Some(part.digest), ..Self::default() };
         }
@@ -198,13 +237,15 @@ impl StartStateAssembler {
             return None;
         }
 
-        self.bytes.extend_from_slice(part.bytes);
+        self.bytes
+            .push(Arc::new(Blob::from(entry.clone())), entry.len() - part.bytes.len()..entry.len());
+        self.last = entry.clone();
         self.next += 1;
         if self.next < part.parts {
             return None;
         }
 
-        let bytes = std::mem::take(self).bytes.freeze();
+        let bytes = std::mem::take(self).bytes;
         Some(StartState {
             digest: part.digest,
             bytes,
@@ -213,6 +254,13 @@ impl StartStateAssembler {
             generation: part.generation,
             has_services: part.has_services,
         })
+    }
+
+    /// Frees an entry if it has the last part, and reads it from `stored` instead.
+    pub(super) fn evict(&mut self, entry: &LogPayload, stored: Arc<dyn PartSource>) {
+        if self.last == entry.0 {
+            self.bytes.replace_last(stored);
+        }
     }
 
     /// Returns true if this part has been added already.
@@ -292,6 +340,46 @@ mod tests {
         assert!(apply(&mut late, &parts[..1]).is_empty() && late.is_beginning());
         late.restore(&founder.freeze().encode().unwrap().to_bytes(), &mut Vec::new()).unwrap();
         assert!(!late.is_beginning());
+    }
+
+    struct Unreadable;
+
+    impl PartSource for Unreadable {
+        fn read_part(&self, _: std::ops::Range<usize>) -> io::Result<Bytes> {
+            Err(io::Error::other("the disk has failed"))
+        }
+
+        fn is_stored(&self) -> bool {
+            true
+        }
+    }
+
+    /// A refusal would leave this member with another state than the others.
+    #[test]
+    fn backup_whose_evicted_part_cannot_be_read_fails_the_replica() {
+        let state = MachineHost::new(journal(300_000)).freeze().encode().unwrap();
+        let backup =
+            StartState::of_backup((Index(5), state.into(), Default::default()), 0, 0).unwrap();
+        let [first, last] =
+            [0, 1].map(|number| LogPayload::backup(&backup.part(number).unwrap()).unwrap());
+
+        let stored = Arc::new(crate::util::blob::tests::in_parts(&first.0, 1 << 16));
+        let sources: [(Arc<dyn PartSource>, _); 2] = [
+            (stored, Ok(false)),
+            (
+                Arc::new(Unreadable),
+                Err(super::super::RestoreError::Storage("the disk has failed".into())),
+            ),
+        ];
+        for (source, expected) in sources {
+            let mut replica = begun_with(&journal(0));
+            apply(&mut replica, &[LogPayload::control(1, &Control::Open), first.clone()]);
+            replica.evict_backup_part(&first, source);
+
+            assert_eq!(replica.apply(Term(1), &last, &mut Vec::new()), Step::Replace);
+            assert_eq!(replica.begin(), expected);
+            assert_eq!(replica.origin().restored, expected.ok().map(|_| backup.digest()));
+        }
     }
 
     #[test]

@@ -221,7 +221,8 @@ fn feed(
     let (mut out, mut skipped) = (Vec::new(), Vec::new());
     for (at, (term, item)) in log.iter().enumerate() {
         if let Step::Rebuild(panicked) = replica.apply(*term, item, &mut out) {
-            let panics = replica.rebuild(panicked, snapshot, &log[..=at], &mut out).unwrap();
+            let panics =
+                replica.rebuild(panicked, snapshot.map(Into::into), &log[..=at], &mut out).unwrap();
             skipped.extend(panics.iter().map(|panicked| panicked.index.0));
             assert!(replica.take_checkpoint().is_none(), "a checkpoint is compared once");
         }
@@ -274,7 +275,7 @@ fn a_panic_at_a_completed_command_ends_the_rebuild() {
     let Step::Rebuild(panicked) = replica.apply(Term(1), &log[1].1, &mut Vec::new()) else {
         panic!("the command panics")
     };
-    let rebuilt = replica.rebuild(panicked, Some(&snapshot), &log, &mut Vec::new());
+    let rebuilt = replica.rebuild(panicked, Some((&snapshot).into()), &log, &mut Vec::new());
     assert_eq!(rebuilt, Err(RestoreError::PanicsAgain(Index(1))));
 }
 

@@ -30,7 +30,7 @@ use crate::{
         evolution::{ConvertError, Fidelity, ReadLimitKind},
         sealed,
     },
-    util::fmt::shown,
+    util::{blob::BlobSlice, fmt::shown},
 };
 
 /// Dereferences to this program's machine or, until the log migrates its state, to an earlier one,
@@ -124,7 +124,7 @@ impl VersionedMachine {
     pub(super) fn load(
         &mut self,
         format: &Arc<Format>,
-        state: &[u8],
+        state: BlobSlice<'_>,
         index: Index,
     ) -> Result<(), RestoreError> {
         self.load_agreed(self.bind(format)?, state, index, false)
@@ -133,24 +133,33 @@ impl VersionedMachine {
     fn load_agreed(
         &mut self,
         binding: FormatBinding,
-        state: &[u8],
+        state: BlobSlice<'_>,
         index: Index,
         is_same: bool,
     ) -> Result<(), RestoreError> {
-        let own =
-            binding.machine_translations().map(|(up, _)| up.whole_state(state, Fidelity::Lossless));
-        let own = own.transpose().map_err(|error| match error.into() {
+        let Some((up, _)) = binding.machine_translations() else {
+            return self.load_own(binding, state, index, is_same);
+        };
+
+        let own = up.whole_state(&state.to_cow()?, Fidelity::Lossless);
+        let own = own.map_err(|error| match error.into() {
             DecodeError::SelfDescribing => RestoreError::StoredWithoutJson,
             error => error.into(),
         })?;
-        self.load_own(binding, own.as_deref().unwrap_or(state), index, is_same)
+        self.load_own(binding, (&own).into(), index, is_same)
+    }
+
+    /// See [`ErasedMachine::passes_trial`]. A state in another format than the machine's gets no trial.
+    pub(super) fn passes_trial_in(&self, format: &Arc<Format>, state: BlobSlice<'_>) -> bool {
+        let is_own = |binding: FormatBinding| binding.up.is_none() && binding.earlier.is_none();
+        self.bind(format).is_ok_and(is_own) && self.current.passes_trial(state)
     }
 
     /// Like [`Self::load`], for a state in the format in which the machine works.
     fn load_own(
         &mut self,
         binding: FormatBinding,
-        state: &[u8],
+        state: BlobSlice<'_>,
         index: Index,
         is_same: bool,
     ) -> Result<(), RestoreError> {
@@ -168,12 +177,17 @@ impl VersionedMachine {
     }
 
     /// Names a value in a state that this program's types refuse.
-    fn unreadable_value(&self, binding: &FormatBinding, state: &[u8]) -> Option<RestoreError> {
+    fn unreadable_value(
+        &self,
+        binding: &FormatBinding,
+        state: BlobSlice<'_>,
+    ) -> Option<RestoreError> {
         if binding.is_partial {
             return None;
         }
         let values = self.declared.values_of(binding);
-        sealed::locally(|| values.state(state)).err().map(RestoreError::Unreadable)
+        let state = state.to_cow().ok()?;
+        sealed::locally(|| values.state(&state)).err().map(RestoreError::Unreadable)
     }
 
     /// Refuses to go on if this program's types do not accept all of these calls, as the leader's have.
@@ -242,7 +256,7 @@ impl VersionedMachine {
                 state =
                     step.whole_state(&state, Fidelity::Lossless).map_err(|error| failed(&error))?;
             }
-            return self.load_agreed(next, &state, index, true).map(|()| None);
+            return self.load_agreed(next, (&state).into(), index, true).map(|()| None);
         }
 
         if !self.can_exceed_format() && **to == *self.declared.own && !self.is_outdated() {
@@ -255,7 +269,7 @@ impl VersionedMachine {
         let versions = [&*from, &next].map(|binding| self.declared.holder(binding).version());
         state = migrate(&self.declared.earlier, state, versions[0], versions[1])
             .map_err(RestoreError::Migration)?;
-        self.load_own(next, &state, index, versions[0] == versions[1])?;
+        self.load_own(next, (&state).into(), index, versions[0] == versions[1])?;
 
         if to.has_hook {
             self.on_upgrade()

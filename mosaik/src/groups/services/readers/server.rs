@@ -27,7 +27,7 @@ use crate::{
     schema,
     system::tasks::Tasks,
     transport::decode_message,
-    util::{rope::Rope, sync::Mutex},
+    util::{blob::Blob, sync::Mutex},
 };
 
 /// The most bytes of a snapshot or of entries in one response. A larger entry goes alone.
@@ -55,7 +55,7 @@ impl KeptSnapshots {
         is_due
     }
 
-    fn get(&self, hash: &[u8; 32]) -> Option<Rope> {
+    fn get(&self, hash: &[u8; 32]) -> Option<Blob> {
         let mut kept = self.kept.lock();
         let (snapshot, used_at) = kept.iter_mut().find(|(snapshot, _)| snapshot.hash == *hash)?;
         *used_at = Instant::now();
@@ -164,7 +164,9 @@ async fn respond(
         TailRequest::Snapshot { hash, offset } => {
             let Some(bytes) = kept.get(&hash) else { return Some(TailResponse::Missing) };
             let first = usize::try_from(offset).unwrap_or(usize::MAX);
-            Some(TailResponse::Snapshot(bytes.slice(first..first.saturating_add(PAGE_BYTES))))
+            let mut part = bytes.fetch(first).await.ok()?;
+            part.truncate(PAGE_BYTES);
+            Some(TailResponse::Snapshot(part))
         }
         TailRequest::Entries { from, is_current } => entries(core, from, mark, is_current).await,
     }
@@ -253,7 +255,7 @@ async fn entries(
 
     let seen = *seen.borrow();
     let timing = Some(PageTiming { held: received_at.elapsed(), staleness: staleness(core) });
-    Some(match node.applied_page(from.index, PAGE_BYTES) {
+    Some(match node.applied_page(from.index, PAGE_BYTES).await {
         Some(page) => TailResponse::Entries { page, leader: seen.leader?, term: seen.term, timing },
         None => TailResponse::Missing,
     })

@@ -306,7 +306,7 @@ impl LogTail {
             false if blake3::hash(&bytes) != start.hash => {
                 Err(StateError("a snapshot does not match its hash".into()))
             }
-            false => applier.restore(&bytes).map(|()| applier),
+            false => applier.restore((&bytes).into()).map(|()| applier),
         };
         Ok(TailPhase::Following(start.next, self.blocking(restore).await?))
     }

@@ -18,12 +18,7 @@ fn try_open(folder: &Path, encryption: Encryption) -> Result<DiskWriter, Storage
 
 fn entry(index: u64, version: u8, bytes: usize) -> StoredChange {
     let content = [MARKER, &vec![version; bytes]].concat().into();
-    StoredChange::Append(vec![crate::groups::storage::StoredEntry {
-        term: 1,
-        index,
-        kind: 1,
-        content,
-    }])
+    StoredChange::Append([(1, index, 1, content).into()].into())
 }
 
 /// Writes entries of this version and size after those that the store has.
@@ -162,17 +157,17 @@ fn snapshot_and_small_file_open_only_under_their_own_names() {
             hash,
             meta: Bytes::new(),
         });
-        block_on_real(one.write(&folder, &bytes.clone().into())).unwrap();
+        block_on_real(write_whole(&one, &folder, &bytes)).unwrap();
         block_on_real(one.write_provenance(&folder, MARKER)).unwrap();
-        assert_eq!(one.read(&folder).unwrap(), bytes);
+        assert_eq!(read_whole(&one, &folder).unwrap(), bytes);
         assert_eq!(one.read_provenance(&folder).unwrap(), MARKER);
 
         fs::copy(one.path(&folder), other.path(&folder)).unwrap();
         fs::copy(one.provenance_path(&folder), other.provenance_path(&folder)).unwrap();
-        assert!(other.read(&folder).is_err() && other.read_provenance(&folder).is_err());
-        assert!(StoredSnapshot { hash: [0; 32], ..one.clone() }.read(&folder).is_err());
+        assert!(read_whole(&other, &folder).is_err() && other.read_provenance(&folder).is_err());
+        assert!(read_whole(&StoredSnapshot { hash: [0; 32], ..one.clone() }, &folder).is_err());
 
         fs::write(one.path(&folder), &bytes).unwrap();
-        assert!(matches!(one.read(&folder), Err(StorageError::Damaged { .. })));
+        assert!(matches!(read_whole(&one, &folder), Err(StorageError::Damaged { .. })));
     }
 }

@@ -34,7 +34,7 @@ impl LogRun {
             stored.as_ref().and_then(StoredMember::last_index).map_or(0, |last| last + 1);
         assert!(count >= self.durable, "{count} of {} entries are left", self.durable);
         if let Some(snapshot) = stored.as_ref().and_then(|member| member.snapshot.as_ref()) {
-            snapshot.read(&self.folder).unwrap();
+            read_whole(snapshot, &self.folder).unwrap();
         }
         let mut change = match stored {
             Some(_) => StoredChange::Start { nonce: 0 },
@@ -58,7 +58,7 @@ impl LogRun {
                     hash: hash.into(),
                     meta: Bytes::new(),
                 };
-                snapshot.write(&self.folder, &bytes::Bytes::from("state").into()).await?;
+                write_whole(&snapshot, &self.folder, b"state").await?;
                 StoredChange::Snapshot(snapshot)
             } else {
                 count += 1;

@@ -4,7 +4,7 @@
 use bytes::BytesMut;
 
 use crate::{
-    groups::storage::change::{GroupChange, decode_batch},
+    groups::storage::region::PartCheck,
     id::PeerId,
     schema,
     system::encryption::{Cipher, TAG_BYTES},
@@ -49,15 +49,27 @@ pub(super) fn encrypt(
     (body, tag)
 }
 
-/// Overwrites the body.
-pub(super) fn decrypt(
+/// Returns the number of plain bytes in a body, and the check of its parts. It needs only the body's nonce and
+/// size, which [`decrypt`] leaves as they are.
+pub(super) fn part_check(
     cipher: &Cipher,
     position: u64,
-    body: &mut [u8],
-) -> Option<(BatchLink, EpochsByName, Vec<GroupChange>)> {
+    body: &[u8],
+) -> Option<(usize, PartCheck)> {
+    let nonce = body.first_chunk()?;
+    let context = context(position);
+    let len = cipher.decryption(&context, nonce, body.len())?.plain_size();
+    Some((len, PartCheck::Encrypted(*nonce, context)))
+}
+
+/// Overwrites the body, and returns the encoded changes in it.
+pub(super) fn decrypt<'a>(
+    cipher: &Cipher,
+    position: u64,
+    body: &'a mut [u8],
+) -> Option<(BatchLink, EpochsByName, &'a [u8])> {
     let tag = *body.last_chunk()?;
     let plain = cipher.decrypt_in_place(&context(position), body)?;
     let ((previous, epochs), changes) = schema::take(plain).ok()?;
-    let link = BatchLink { position, previous, tag };
-    Some((link, epochs, decode_batch(changes)?))
+    Some((BatchLink { position, previous, tag }, epochs, changes))
 }

@@ -19,7 +19,12 @@ use self::{
     chain::BatchTag,
     head::{HEAD_FILES, VERSION, WalHead},
 };
-use super::{disk_step, folder::StoreFolder};
+use super::{
+    content::BatchContents,
+    disk_step,
+    folder::StoreFolder,
+    region::{FileRegion, PartCheck},
+};
 #[cfg(any(test, feature = "faults"))]
 use crate::test_hooks::faults::{Fault, is_present};
 use crate::{
@@ -29,11 +34,29 @@ use crate::{
 };
 
 pub(super) const SEGMENT: &str = "log";
+/// The bytes of a plain batch that are read and verified together, for one entry in them.
+const VERIFIED_BYTES: usize = if cfg!(test) { 1 << 10 } else { 64 << 10 };
 
 /// Returns the size from which a segment takes no further batch. It is small in tests, so that they
 /// fill and purge many.
 pub(super) fn segment_bytes(disk: &Disk) -> usize {
     if cfg!(test) || matches!(disk, Disk::Simulated(_)) { 4 << 10 } else { 8 << 20 }
+}
+
+/// Returns the region of the batch at `position`, whose body begins at `offset` of the segment at `start`.
+/// `None` if the body cannot be an encryption.
+fn batch_region(
+    folder: &StoreFolder,
+    start: u64,
+    position: u64,
+    offset: usize,
+    body: &[u8],
+) -> Option<FileRegion> {
+    let (len, check) = match folder.encryption.cipher() {
+        Some(cipher) => chain::part_check(cipher, position, body)?,
+        None => (body.len(), PartCheck::of_plain(body, VERIFIED_BYTES)),
+    };
+    Some(FileRegion::new(folder.share(&folder.file(start, SEGMENT)), offset, len, check))
 }
 
 #[derive(Debug)]
@@ -80,8 +103,13 @@ impl Wal {
 
     /// Appends a batch and syncs it. Returns its position. After an error the log is unchanged, unless
     /// the process ends before the next append: then the batch may count.
-    pub(super) async fn append(&mut self, changes: BytesMut) -> Result<u64, StorageError> {
+    pub(super) async fn append(
+        &mut self,
+        changes: BytesMut,
+        contents: &BatchContents,
+    ) -> Result<u64, StorageError> {
         let position = self.head.end;
+        let changes_len = changes.len();
         let encryption = &self.folder.encryption;
         let (mut body, tag) = match encryption.cipher() {
             Some(cipher) => {
@@ -97,6 +125,13 @@ impl Wal {
 
         let written = self.write(start, &body, tag).await;
         written.map_err(|error| StorageError::io(&self.folder.file(start, SEGMENT))(error))?;
+
+        if !contents.0.is_empty() {
+            let offset = (position - start) as usize + HEADER_BYTES;
+            let region =
+                batch_region(&self.folder, start, position, offset, &body[..body.len() - 1]);
+            contents.set_stored(region.expect("the body was just encoded"), changes_len);
+        }
         Ok(position)
     }
 

@@ -5,6 +5,7 @@ use std::{io, path::Path};
 use super::{
     SEGMENT,
     batch::{BatchRead, SegmentBytes},
+    batch_region,
     chain::{self, BatchLink},
     head::{HEAD_FILES, WalHead},
     segment_bytes,
@@ -122,24 +123,36 @@ impl WalContent {
         (!is_of_log).then(|| (0, StorageError::damaged(&folder.path.join(HEAD_FILES[0]), defect)))
     }
 
-    /// Adds a batch whose checksum is right. Returns `None` if it is damaged nonetheless.
+    /// Adds a batch whose checksum is right, and evicts its long contents. Its body begins at `offset` of the
+    /// segment at `start`. Returns `None` if it is damaged nonetheless.
     fn add_batch(
         &mut self,
         folder: &StoreFolder,
         head: Option<&WalHead>,
         position: u64,
+        (start, offset): (u64, usize),
         body: &mut [u8],
     ) -> Option<()> {
-        let changes = match folder.encryption.cipher() {
+        let (link, encoded) = match folder.encryption.cipher() {
             Some(cipher) => {
                 let (link, epochs, changes) = chain::decrypt(cipher, position, body)?;
-                self.links.push(link);
-                self.epochs = epochs;
-                changes
+                (Some((link, epochs)), changes)
             }
-            None if head.is_some_and(|head| head.key.is_some()) => Vec::new(),
-            None => decode_batch(body)?,
+            None if head.is_some_and(|head| head.key.is_some()) => (None, &[][..]),
+            None => (None, &*body),
         };
+
+        let (changes, contents) = decode_batch(encoded)?;
+        if !contents.0.is_empty() {
+            let changes_len = encoded.len();
+            contents.set_stored(batch_region(folder, start, position, offset, body)?, changes_len);
+            contents.evict();
+        }
+
+        if let Some((link, epochs)) = link {
+            self.links.push(link);
+            self.epochs = epochs;
+        }
         self.batches.push((position, changes));
         Some(())
     }
@@ -253,7 +266,9 @@ fn read_segment(
         };
 
         if let BatchRead::Whole { body, end } = &read
-            && content.add_batch(folder, head, position, &mut bytes[body.clone()]).is_some()
+            && content
+                .add_batch(folder, head, position, (start, body.start), &mut bytes[body.clone()])
+                .is_some()
         {
             offset = *end;
             continue;

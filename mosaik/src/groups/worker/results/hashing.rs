@@ -18,12 +18,12 @@ use crate::{
             results::{OwnCheckpoint, ReplicaDigest},
             state::MemberState,
         },
-        replica::state::{FrozenReplica, Replica, without_hashed_keys},
+        replica::state::{FrozenReplica, Replica},
         types::ids::MemberId,
         worker::{WorkerTaskReport, context::WorkerContext},
     },
     schema::EncodeError,
-    util::fmt::shown,
+    util::{blob::Blob, fmt::shown, state_writer::in_batches},
 };
 
 #[derive(Debug)]
@@ -43,12 +43,12 @@ pub(super) fn digest_of(replica: &FrozenReplica) -> Result<ReplicaDigest, Encode
 
 /// Returns true if two copies of a state have different digests. They are restored into `scratch`.
 fn has_unsuitable_digest(state: FrozenReplica, mut scratch: Replica) -> bool {
-    let Ok(bytes) = state.encode().map(|snapshot| without_hashed_keys(&snapshot)) else {
+    let Ok(bytes) = state.encode().map(Blob::Memory) else {
         return false;
     };
 
     let mut digest = || {
-        scratch.restore(&bytes, &mut Vec::new()).ok()?;
+        scratch.restore_machine((&bytes).into()).ok()?;
         scratch.freeze().digest().ok()
     };
     let first = digest();
@@ -66,10 +66,12 @@ fn hash_checkpoint(
 
     let started = Instant::now();
     let digest = digest_of(&replica);
+    let mut bytes = 0;
+    let count = |batch: &[u8]| bytes += batch.len() as u64;
     if member.collection().is_none()
-        && let Ok(state) = replica.machine().encode()
+        && in_batches(|out| replica.machine().encode_into(out), count).is_ok()
     {
-        member.monitors().size.set_bytes(member.config(), state.len() as u64);
+        member.monitors().size.set_bytes(member.config(), bytes);
     }
     let hash_time = started.elapsed();
 

@@ -176,10 +176,10 @@ impl StateLoad {
         let mut kept = String::new();
         // A state that cannot be encoded must still be cured.
         if let Some(store) = store
-            && let Ok((_, parts)) = encode_backup(core, Consistency::Weak).await
+            && let Ok((_, backup)) = encode_backup(core, Consistency::Weak).await
         {
             let path =
-                store.keep_backup(node.me(), parts).await.map_err(|error| error.to_string())?;
+                store.keep_backup(node.me(), backup).await.map_err(|error| error.to_string())?;
             kept = format!("; its own is kept in {}", path.display());
         }
 
@@ -274,10 +274,9 @@ async fn send_state(
         return None;
     }
 
-    let encode_snapshot = || snapshot.encode(SnapshotPurpose::Transfer);
-    let sent = match core.tasks().blocking("groups.load", encode_snapshot).await? {
+    let sent = match snapshot.encode(SnapshotPurpose::Transfer, core.tasks()).await {
         Ok(snapshot) => snapshot.send(to).await.map_err(|error| error.to_string()),
-        Err(error) => Err(error.0),
+        Err(error) => Err(error.to_string()),
     };
     commit_blank(node).await;
     if let Err(error) = sent {

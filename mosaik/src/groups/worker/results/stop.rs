@@ -62,11 +62,8 @@ async fn store_state(cx: &WorkerContext, node: &RaftNode, store: &DiskStore) -> 
     });
     match frozen {
         Some((snapshot, ())) if snapshot.has_new_commands() && !is_of_other_build => {
-            let encode = || snapshot.encode(SnapshotPurpose::Compaction).map_err(|error| error.0);
-            let Some(encoded) = cx.core.tasks().blocking("groups.stop", encode).await else {
-                return Err("the state has panicked".into());
-            };
-            let snapshot = encoded?;
+            let encoded = snapshot.encode(SnapshotPurpose::Compaction, cx.core.tasks()).await;
+            let snapshot = encoded.map_err(|error| error.to_string())?;
             snapshot.store().await.map_err(|error| error.to_string())?;
         }
         // What it has answered before a crash is still only in its log.

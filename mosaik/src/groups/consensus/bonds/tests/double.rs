@@ -2,6 +2,10 @@
 
 use super::*;
 use crate::groups::consensus::raft::{MessageSink, MessageSource, RaftNode, RaftServeError};
+use crate::groups::{
+    StorageError,
+    storage::{Spool, SpoolPurpose},
+};
 
 #[derive(Debug)]
 pub(crate) enum ServedNode {
@@ -134,10 +138,22 @@ impl ServedNode {
         }
     }
 
-    pub(crate) async fn install(&self, head: Bytes, body: Bytes) -> Result<Bytes, RaftServeError> {
+    pub(crate) fn snapshot_spool(&self, head: &[u8]) -> Result<Spool, RaftServeError> {
+        match self {
+            Self::Raft(node) => node.snapshot_spool(head),
+            Self::Toy(_) => Ok(Spool::new(None, SpoolPurpose::Scratch)),
+        }
+    }
+
+    pub(crate) async fn fail_by_disk(&self, error: StorageError) -> RaftServeError {
+        unreachable!("no node here has a disk: {error}")
+    }
+
+    pub(crate) async fn install(&self, head: Bytes, body: Spool) -> Result<Bytes, RaftServeError> {
         match self {
             Self::Raft(node) => node.install(head, body).await,
             Self::Toy(toy) => {
+                let body = body.finish().await.unwrap().stream(0).concat().await;
                 *toy.snapshot.lock().unwrap() = Some((head.clone(), body));
                 if toy.gone { Err(RaftServeError::Gone) } else { Ok(head) }
             }

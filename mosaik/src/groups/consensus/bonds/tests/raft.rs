@@ -19,7 +19,7 @@ use crate::{
             index::{Index, Term},
         },
     },
-    util::rope::Rope,
+    util::{blob::BlobSlice, state_writer::StateWriter},
 };
 
 /// Counts commands; as large as it is told to be.
@@ -47,7 +47,8 @@ impl ReplicatedState for Count {
         Box::new(Count { count: Arc::new(Mutex::new(self.get())), ballast: self.ballast })
     }
 
-    fn restore(&mut self, bytes: &[u8]) -> Result<(), StateError> {
+    fn restore(&mut self, bytes: BlobSlice<'_>) -> Result<(), StateError> {
+        let bytes = bytes.to_cow().unwrap();
         assert_eq!(bytes.len(), 8 + self.ballast);
         *self.count.lock().unwrap() = u64::from_le_bytes(bytes[..8].try_into().unwrap());
         Ok(())
@@ -56,7 +57,7 @@ impl ReplicatedState for Count {
     fn rebuild(
         &mut self,
         _: MachinePanic,
-        _: Option<&[u8]>,
+        _: Option<BlobSlice<'_>>,
         _: &[(Term, LogPayload)],
     ) -> Result<(), StateError> {
         unreachable!("nothing here panics")
@@ -68,8 +69,9 @@ impl ReplicatedState for Count {
 }
 
 impl SnapshotSource for Count {
-    fn encode(self: Box<Self>) -> Result<Rope, StateError> {
-        Ok(Bytes::from([&self.get().to_le_bytes()[..], &vec![7; self.ballast]].concat()).into())
+    fn encode(self: Box<Self>, out: &mut dyn StateWriter) -> Result<(), StateError> {
+        out.put_divisible(&[&self.get().to_le_bytes()[..], &vec![7; self.ballast]].concat());
+        Ok(())
     }
 }
 

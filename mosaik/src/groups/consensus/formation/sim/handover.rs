@@ -36,6 +36,7 @@ impl Raft {
     pub(super) fn retain(&self, len: usize, replay_limit: usize) -> (IncarnationId, FrozenReplica) {
         let incarnation = self.incarnation;
         let mut log = RetainedLog {
+            error: None,
             incarnation,
             term: Term(self.term),
             snapshot: None,

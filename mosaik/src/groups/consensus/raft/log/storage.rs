@@ -1,16 +1,18 @@
 //! Openraft's storage traits for the log.
 
 use std::{
+    collections::VecDeque,
     fmt::Debug,
     io,
     ops::{Bound, RangeBounds},
+    time::Duration,
 };
 
 use openraft::{
     LogState, OptionalSend, RaftLogReader,
     storage::{IOFlushed, RaftLogStorage},
 };
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use super::RaftLog;
 use crate::groups::{
@@ -21,6 +23,9 @@ use crate::groups::{
     storage::StoredChange,
 };
 
+/// The pause after an entry could not be read for a follower. Openraft would try again after 10 ms.
+const READ_RETRY: Duration = Duration::from_secs(1);
+
 impl RaftLog {
     /// Waits until a change is synced, if the log is on disk.
     async fn write(&self, change: StoredChange) -> io::Result<()> {
@@ -30,6 +35,8 @@ impl RaftLog {
 }
 
 impl RaftLogReader<Types> for RaftLog {
+    /// The entries may lack their contents. Openraft only looks for ids and memberships in them, or passes
+    /// them to the state machine, which loads a page at a time.
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
@@ -47,7 +54,7 @@ impl RaftLogReader<Types> for RaftLog {
         Ok(self.read(start, end, usize::MAX))
     }
 
-    /// Returns the entries for one append, or none if the first is purged.
+    /// Returns the entries for one append, or none if the first is purged or one cannot be read.
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
@@ -57,6 +64,12 @@ impl RaftLogReader<Types> for RaftLog {
         if entries.first().is_some_and(|first| first.log_id.index != start) {
             return Ok(Vec::new());
         }
+
+        // An error would stop the member, whose state is sound. The store has logged it.
+        let Ok(entries) = self.load(entries).await else {
+            sleep(READ_RETRY).await;
+            return Ok(Vec::new());
+        };
         Ok(entries)
     }
 
@@ -108,15 +121,15 @@ impl RaftLogStorage<Types> for RaftLog {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let mut stored = Vec::new();
+        let mut stored = VecDeque::new();
         let end = {
             let mut inner = self.inner.lock();
             if inner.sealed {
                 return Err(io::Error::other("the incarnation is being left"));
             }
-            for entry in entries {
+            for mut entry in entries {
                 if self.disk.is_some() {
-                    stored.push(stored_entry(&entry));
+                    stored.push_back(stored_entry(&mut entry));
                 }
                 inner.append(entry);
             }

@@ -12,12 +12,13 @@ use crate::{
     groups::{
         consensus::raft::{NodeParts, ProposeError, RaftLimits, RaftNode, RaftView, Timing},
         replica::state::LogPayload,
+        storage::tests::new_log_on,
         types::{
             ids::{IncarnationId, MemberId},
             index::Cursor,
         },
     },
-    system::tasks::Tasks,
+    system::{disk::Disk, tasks::Tasks},
 };
 
 pub(super) fn fast() -> Timing {
@@ -40,6 +41,9 @@ pub(super) struct Cluster {
     pub(super) seed: u64,
     /// Who is started from now on stands for election by itself after so many times as long.
     pub(super) patience: u32,
+    /// The members without one are in memory.
+    pub(super) disks: BTreeMap<u64, Disk>,
+    pub(super) has_storage_key: bool,
     tasks: Tasks,
 }
 
@@ -53,6 +57,8 @@ impl Cluster {
             limits,
             seed: 1,
             patience: 1,
+            disks: BTreeMap::new(),
+            has_storage_key: false,
             tasks: Tasks::new(),
         }
     }
@@ -75,9 +81,14 @@ impl Cluster {
     }
 
     pub(super) async fn start(&mut self, number: u64) -> RaftNode {
+        let stored = match self.disks.get(&number) {
+            Some(disk) => Some(new_log_on(disk.clone(), self.has_storage_key).await),
+            None => None,
+        };
+
         let state = Sums::default();
         let parts = NodeParts {
-            stored: None,
+            stored,
             initial: None,
             me: member(number),
             incarnation: IncarnationId::new(1, [7; 16]),

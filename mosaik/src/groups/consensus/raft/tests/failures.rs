@@ -27,6 +27,7 @@ use crate::{
         },
     },
     system::tasks::Tasks,
+    util::blob::BlobSlice,
 };
 
 /// Cannot even be rebuilt.
@@ -43,14 +44,14 @@ impl ReplicatedState for Broken {
         unreachable!("nothing is ever applied")
     }
 
-    fn restore(&mut self, _: &[u8]) -> Result<(), StateError> {
+    fn restore(&mut self, _: BlobSlice<'_>) -> Result<(), StateError> {
         Err(StateError("on purpose".into()))
     }
 
     fn rebuild(
         &mut self,
         _: MachinePanic,
-        _: Option<&[u8]>,
+        _: Option<BlobSlice<'_>>,
         _: &[(Term, LogPayload)],
     ) -> Result<(), StateError> {
         Err(StateError("on purpose".into()))

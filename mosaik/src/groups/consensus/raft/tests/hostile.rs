@@ -19,6 +19,7 @@ use crate::groups::consensus::raft::{
     },
     type_config::{AppendRequest, Entry, LeaderId, Types, Vote, entry_id},
 };
+use crate::groups::storage::{Spool, SpoolPurpose};
 
 /// A group of three with ten commands; a follower, and who leads.
 async fn group() -> (Cluster, RaftNode, u64) {
@@ -139,7 +140,9 @@ async fn invalid_snapshots_are_refused() {
         let admitted = node.admits(member(leader), &encoded, head.len);
         assert_eq!(admitted, Err(RaftServeError::Malformed), "{head:?}");
         // The same if it was not asked before.
-        let installed = node.install(encoded, body.clone()).await;
+        let mut spool = Spool::new(None, SpoolPurpose::Scratch);
+        spool.write(&body).await.unwrap();
+        let installed = node.install(encoded, spool).await;
         assert_eq!(installed, Err(RaftServeError::Malformed), "{head:?}");
     }
     goes_on(&cluster, 11).await;

@@ -80,8 +80,10 @@ async fn proposer_receives_the_log_position() {
     let mut log = empty(1 << 20);
     let (position, appended) = oneshot::channel();
     let mut proposed = entry(2, 0, 3);
-    proposed.payload =
-        EntryPayload::Normal(EntryData { item: adding(&[1; 3]), appended: Some(position) });
+    proposed.payload = EntryPayload::Normal(EntryData {
+        appended: Some(position),
+        ..EntryData::new(adding(&[1; 3]))
+    });
     append(&mut log, [proposed]).await;
     assert_eq!(appended.await.unwrap(), at(2, 3));
 }

@@ -5,6 +5,7 @@ mod cluster;
 mod codec;
 mod elections;
 mod failures;
+mod files;
 mod hostile;
 mod log;
 mod members;

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{FutureExt, SinkExt, StreamExt, future::BoxFuture};
+use futures::{FutureExt, SinkExt, StreamExt, TryStreamExt, future::BoxFuture};
 use tokio::{
     sync::mpsc,
     time::{Instant, timeout},
@@ -22,7 +22,7 @@ use crate::{
         },
         types::ids::MemberId,
     },
-    util::{rope::Rope, sync::Mutex},
+    util::{blob::Blob, sync::Mutex},
 };
 
 /// So many messages are under way on a stream.
@@ -253,14 +253,15 @@ impl Wire for Routed {
         &self,
         to: MemberId,
         head: Bytes,
-        body: Rope,
+        body: Blob,
         _: Duration,
         _: Box<dyn Fn(usize) + Send>,
     ) -> BoxFuture<'static, Result<Bytes, WireError>> {
         let (router, from) = (self.router.clone(), self.from);
         async move {
             let (node, delay) = router.reach(from, to)?;
-            let mut body = body.to_bytes().to_vec();
+            let parts = body.stream(0).in_chunks(1 << 20).try_collect::<Vec<_>>().await;
+            let mut body = parts.map_err(|error| WireError::Broken(error.to_string()))?.concat();
             {
                 let mut state = router.0.lock();
                 state.snapshots += 1;
@@ -270,7 +271,9 @@ impl Wire for Routed {
                 }
             }
             pass(delay).await;
-            node.install(head, body.into()).await.map_err(refused)
+            let mut spool = node.snapshot_spool(&head).map_err(refused)?;
+            spool.write(&body).await.unwrap();
+            node.install(head, spool).await.map_err(refused)
         }
         .boxed()
     }

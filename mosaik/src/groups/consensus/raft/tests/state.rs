@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, BytesMut};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
         },
         types::index::{Index, Term},
     },
-    util::rope::Rope,
+    util::{blob::BlobSlice, state_writer::StateWriter},
 };
 
 /// What a member's state is.
@@ -92,10 +92,10 @@ impl ReplicatedState for Sums {
         Box::new(self.get())
     }
 
-    fn restore(&mut self, bytes: &[u8]) -> Result<(), StateError> {
+    fn restore(&mut self, bytes: BlobSlice<'_>) -> Result<(), StateError> {
         let mut state = self.0.lock().unwrap();
         let restored = state.restored + 1;
-        *state = postcard::from_bytes(bytes).map_err(|error| StateError(error.to_string()))?;
+        *state = decode(bytes)?;
         state.restored = restored;
         Ok(())
     }
@@ -103,13 +103,13 @@ impl ReplicatedState for Sums {
     fn rebuild(
         &mut self,
         panicked: MachinePanic,
-        snapshot: Option<&[u8]>,
+        snapshot: Option<BlobSlice<'_>>,
         items: &[(Term, LogPayload)],
     ) -> Result<(), StateError> {
         let mut state = self.0.lock().unwrap();
         let (skipped, rebuilt) = (Some(panicked.index.0), state.rebuilt + 1);
         *state = match snapshot {
-            Some(bytes) => postcard::from_bytes(bytes).map_err(|e| StateError(e.to_string()))?,
+            Some(bytes) => decode(bytes)?,
             None => Counter::default(),
         };
         (state.skipped, state.rebuilt) = (skipped, rebuilt);
@@ -125,10 +125,13 @@ impl ReplicatedState for Sums {
 }
 
 impl SnapshotSource for Counter {
-    fn encode(self: Box<Self>) -> Result<Rope, StateError> {
-        let encoded = postcard::to_allocvec(&*self);
-        encoded
-            .map(|bytes| Bytes::from(bytes).into())
-            .map_err(|error| StateError(error.to_string()))
+    fn encode(self: Box<Self>, out: &mut dyn StateWriter) -> Result<(), StateError> {
+        out.put_divisible(&postcard::to_allocvec(&*self).unwrap());
+        Ok(())
     }
+}
+
+fn decode(bytes: BlobSlice<'_>) -> Result<Counter, StateError> {
+    let bytes = bytes.to_cow().map_err(|error| StateError(error.to_string()))?;
+    postcard::from_bytes(&bytes).map_err(|error| StateError(error.to_string()))
 }

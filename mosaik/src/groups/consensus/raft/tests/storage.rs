@@ -40,11 +40,11 @@ impl Drop for FileCheck {
             stored.vote,
             self.log.vote().map(|vote| (vote.leader_id.term, vote.leader_id.voted_for))
         );
-        let entries = self.log.read(0, u64::MAX, usize::MAX);
+        let mut entries = self.log.read(0, u64::MAX, usize::MAX);
         // The suite purges without a snapshot, which leaves the entries on disk.
         assert!(
             Vec::from(stored.entries)
-                .ends_with(&entries.iter().map(disk::stored_entry).collect::<Vec<_>>())
+                .ends_with(&entries.iter_mut().map(disk::stored_entry).collect::<Vec<_>>())
         );
     }
 }

@@ -108,6 +108,7 @@ impl Half {
     fn founded(number: u64, limit: usize) -> Self {
         let incarnation = IncarnationId::new(number, [0; 16]);
         let log = RetainedLog {
+            error: None,
             incarnation,
             term: Term(1),
             snapshot: None,
@@ -121,7 +122,7 @@ impl Half {
         let snapshot = self.state().encode_reformed(self.log.incarnation, self.now_us()).unwrap();
         let mut child = Self::founded(number, self.limit);
         child.replica.restore(&snapshot.to_bytes(), &mut Vec::new()).unwrap();
-        child.log.snapshot = Some(snapshot);
+        child.log.snapshot = Some(crate::util::blob::Blob::Memory(snapshot));
         child
     }
 
@@ -141,8 +142,8 @@ impl Half {
     fn log(&mut self, item: LogPayload) {
         self.log.entries.push((Term(1), item.clone()));
         if let Step::Rebuild(panicked) = self.replica.apply(Term(1), &item, &mut Vec::new()) {
-            let snapshot = self.log.snapshot.as_ref().map(|rope| rope.to_bytes());
-            let (snapshot, entries) = (snapshot.as_deref(), &self.log.entries);
+            let (snapshot, entries) =
+                (self.log.snapshot.as_ref().map(Into::into), &self.log.entries);
             self.replica.rebuild(panicked, snapshot, entries, &mut Vec::new()).unwrap();
         }
         self.replica.publish();

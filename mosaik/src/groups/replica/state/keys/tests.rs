@@ -142,7 +142,7 @@ fn snapshot_shares_the_keys_and_outlasts_their_expiry() {
         call(&mut table, key, b"a", applied(10), 0);
     }
     let (snapshot, checksums) = (encode_hashed(&table), table.checksums());
-    assert_eq!(snapshot.head().len(), 8);
+    assert_eq!(snapshot.parts().next().unwrap().len(), 8);
 
     table.expire(100, 1);
     assert_eq!(table.len(), 0);

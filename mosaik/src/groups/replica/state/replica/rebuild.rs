@@ -1,13 +1,16 @@
 //! Rebuilds a replica after a command has panicked.
 
 use super::{Replica, Savepoint};
-use crate::groups::{
-    replica::{
-        encoding::session_id::SessionId,
-        machine::{MachinePanic, SavedState},
-        state::{ApplyOutcome, Control, LogPayload, RestoreError, Step, item::DecodedPayload},
+use crate::{
+    groups::{
+        replica::{
+            encoding::session_id::SessionId,
+            machine::{MachinePanic, SavedState},
+            state::{ApplyOutcome, Control, LogPayload, RestoreError, Step, item::DecodedPayload},
+        },
+        types::index::{Index, Term},
     },
-    types::index::{Index, Term},
+    util::blob::BlobSlice,
 };
 
 /// A panic message is cut to this many characters.
@@ -117,7 +120,7 @@ impl Replica {
     pub(crate) fn rebuild(
         &mut self,
         mut panicked: MachinePanic,
-        snapshot: Option<&[u8]>,
+        snapshot: Option<BlobSlice<'_>>,
         items: &[(Term, LogPayload)],
         out: &mut Vec<ApplyOutcome>,
     ) -> Result<Vec<MachinePanic>, RestoreError> {

@@ -12,13 +12,14 @@ use crate::{
             format::Format,
             machine::unknown_caller,
             state::{
-                RestoreError, ScrubScope, Step,
+                LogPayload, RestoreError, ScrubScope, Step,
                 start::{StartPart, StartState},
             },
         },
         types::index::Index,
     },
     id::Digest,
+    util::blob::PartSource,
 };
 
 /// A replacement that waits for [`Replica::begin`].
@@ -38,17 +39,17 @@ pub(super) enum StateReplacement {
 impl Replica {
     /// Adds a part of the start state. The last start state logged before `Open` wins. A new leader
     /// that knows of one does not log its own.
-    pub(super) fn take_start(&mut self, part: StartPart<'_>) -> Step {
+    pub(super) fn take_start(&mut self, part: StartPart<'_>, entry: &LogPayload) -> Step {
         let status = &self.status;
         if status.open || status.dissolved || !status.applied.index().is_zero() {
             return Step::Done;
         }
-        self.replacement = self.assembly.add(part).map(StateReplacement::Start);
+        self.replacement = self.assembly.add(part, entry).map(StateReplacement::Start);
         if self.replacement.is_some() { Step::Begin } else { Step::Done }
     }
 
     /// Adds a part of a backup, if the group is new. Several members may log the same one at once.
-    pub(super) fn take_backup(&mut self, part: StartPart<'_>) -> Step {
+    pub(super) fn take_backup(&mut self, part: StartPart<'_>, entry: &LogPayload) -> Step {
         let status = &self.status;
         if !status.open
             || status.yielded_to.is_some()
@@ -59,8 +60,13 @@ impl Replica {
             return Step::Done;
         }
 
-        self.replacement = self.assembly.add(part).map(StateReplacement::Backup);
+        self.replacement = self.assembly.add(part, entry).map(StateReplacement::Backup);
         if self.replacement.is_some() { Step::Replace } else { Step::Done }
+    }
+
+    /// Frees the part of a backup in the entry that was just applied. `stored` has the entry's bytes.
+    pub(crate) fn evict_backup_part(&mut self, entry: &LogPayload, stored: Arc<dyn PartSource>) {
+        self.assembly.evict(entry, stored);
     }
 
     pub(super) fn take_migration(&mut self, to: u32) -> Step {
@@ -104,7 +110,7 @@ impl Replica {
         format: &Arc<Format>,
         state: &[u8],
     ) -> Result<Bytes, RestoreError> {
-        self.machine.load(format, state, Index::zero())?;
+        self.machine.load(format, state.into(), Index::zero())?;
         self.machine.switch(&self.machine.declared().own.clone(), Index::zero())?;
         let state = self.machine.in_agreed_format(self.machine.freeze());
         state.encode().map_err(|error| RestoreError::Migration(error.to_string()))
@@ -142,6 +148,10 @@ impl Replica {
             Some((services, state)) => self.machine.load(&agreed, state, index).map(|()| services),
             None => Err(RestoreError::Malformed),
         };
+        // A refusal must be the same on all members, and a failed disk is not.
+        if let (Err(_), Some(error)) = (&loaded, backup.bytes.read_error()) {
+            return Err(RestoreError::Storage(error.clone()));
+        }
         let services = match loaded {
             Ok(services) => services,
             // The types of the member that restores it have accepted it.
@@ -186,19 +196,17 @@ impl Replica {
         let is_comparable = binding.up.is_none() && binding.earlier.is_none();
         let migrates = binding.earlier.is_some();
         let is_same_version = is_comparable && start.version == binding.agreed.version();
-        let is_own = is_same_version && own.encode().is_ok_and(|own| own == start.bytes);
+        let is_own = is_same_version && start.is_encoding_of(&*own);
 
         if is_own {
             // Keeps the fields of the start value that are not encoded.
             self.machine.reset();
         } else {
             let format = self.machine.format_of(start.version)?;
-            match self.machine.load(&format, &start.bytes, Index::zero()) {
+            match self.machine.load(&format, start.bytes.slice(), Index::zero()) {
                 // No member has ever read it, so each has begun with its own.
                 Err(RestoreError::StoredWithoutJson) => self.machine.reset(),
-                Err(_) if migrates && own.encode().is_ok_and(|own| own == start.bytes) => {
-                    self.machine.reset()
-                }
+                Err(_) if migrates && start.is_encoding_of(&*own) => self.machine.reset(),
                 loaded => loaded?,
             }
         }
