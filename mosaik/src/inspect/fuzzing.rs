@@ -99,6 +99,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
             crate::transport::Keyring::new(Some(crate::transport::RotatedKeys::new("new")))
                 .report(Some("group")),
         ),
+        memory: Some(super::MemoryReport { bytes: 1, limit: 2 }),
         version: "0.1.0".into(),
         uptime: Duration::from_secs(1),
         producers: Vec::new(),

@@ -73,6 +73,7 @@ pub use crate::{
         consumer::report::ConsumerReport,
         producer::report::{BacklogReport, ProducerReport, SubscriptionReport},
     },
+    system::memory::MemoryReport,
     transport::{AccessRecord, RotationReport},
 };
 

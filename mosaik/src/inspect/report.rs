@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{
     AttestationReport, BacklogReport, CallerReport, ClientReport, ConsumerReport, Declaration,
-    HandlerReport, MemberHealthReport, MemberReport, OperationReport, OutboxReport, ProducerReport,
-    RoleReport, ServicesReport, SubscriptionReport, TypeReport,
+    HandlerReport, MemberHealthReport, MemberReport, MemoryReport, OperationReport, OutboxReport,
+    ProducerReport, RoleReport, ServicesReport, SubscriptionReport, TypeReport,
 };
 use crate::{
     discovery::MAX_ROLES,
@@ -77,6 +77,9 @@ pub struct NodeReport {
     /// Its measurements and policies, and the nodes that its attestation refuses.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub attestation: AttestationReport,
+    /// The memory of its process; `None` except on Linux, and from a node of a release that does not report it.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub memory: Option<MemoryReport>,
 }
 
 /// The health of a node.
@@ -131,6 +134,8 @@ pub(super) struct ReportExtension {
     backlogs: BTreeMap<StreamId, BacklogReport>,
     #[serde(deserialize_with = "schema::or_default")]
     attestation: AttestationReport,
+    #[serde(deserialize_with = "schema::or_default")]
+    memory: Option<MemoryReport>,
 }
 
 /// Reads the values of a producer of the previous release, which sends them only as text.
@@ -210,6 +215,7 @@ impl ReportExtension {
             tcp_peers: report.tcp_peers.clone(),
             tcp_fallbacks: report.tcp_fallbacks.clone(),
             attestation: report.attestation.clone(),
+            memory: report.memory,
             operations: report
                 .members
                 .iter()
@@ -273,12 +279,20 @@ impl ReportExtension {
             tcp_peers: self.tcp_peers,
             tcp_fallbacks: self.tcp_fallbacks,
             attestation: self.attestation,
+            memory: self.memory,
             ..report
         }
     }
 }
 
 impl NodeReport {
+    /// Returns the encoded size of the states of all its members.
+    #[must_use]
+    pub fn state_bytes(&self) -> u64 {
+        let states = self.members.iter().filter_map(|member| member.state);
+        states.fold(0, |sum, state| sum.saturating_add(state.bytes))
+    }
+
     /// Returns the declarations of both ends of streams.
     pub fn streams(&self) -> impl Iterator<Item = &Declaration> {
         let consumed = self.consumers.iter().map(|consumer| &consumer.declaration);

@@ -33,8 +33,8 @@ use crate::{
     lifecycle::{Readiness, Shutdown},
     pipelines::Pipelines,
     streams::{self, Streams, StreamsParts},
-    system::{clock::Clock, disk::Disk, random::Random, tasks::Tasks},
-    telemetry::{Meters, Sampler},
+    system::{clock::Clock, disk::Disk, memory::MemoryReport, random::Random, tasks::Tasks},
+    telemetry::{MemoryMeter, Meters, Sampler},
     tickets::Zones,
     transport::{EndpointOptions, Internet, Keyring, Transport, TransportSetup},
     util::sync::Mutex,
@@ -244,6 +244,8 @@ struct NodeContext {
     secret_key: SecretKey,
     random: Random,
     clock: Clock,
+    /// Reads the memory of the process. A simulated node has none of its own.
+    memory: fn() -> Option<MemoryReport>,
     /// All of the node's tasks.
     tasks: Tasks,
     /// Cancelled to begin a graceful shutdown.
@@ -301,6 +303,7 @@ impl NodeContext {
             network_id,
             secret_key,
             random,
+            memory: if sim.is_some() { || None } else { MemoryReport::of_process },
             clock,
             tasks,
             leaving,
@@ -488,6 +491,7 @@ impl NodeContext {
             attestation: self.attestation.clone(),
             #[cfg(feature = "tee")]
             endorsements: self.endorsements.clone(),
+            memory: self.memory,
             is_open: self.config.inspection,
         });
 
@@ -538,6 +542,7 @@ impl NodeContext {
         sampler.add(transport.meter());
         sampler.add(discovery.meter());
         sampler.add(zones.meter());
+        sampler.add(Arc::new(MemoryMeter::default()));
         sampler.add(Arc::new(self.readiness.clone()));
         self.tasks.spawn("telemetry.sampler", sampler.run());
     }

@@ -1,4 +1,4 @@
-//! A node's access to its machine: time, randomness, tasks, the disk, files, encryption, panics,
+//! A node's access to its machine: time, randomness, tasks, the disk, files, encryption, memory, panics,
 //! text and HTTP sockets. Tests replace the first four.
 
 pub(crate) mod clock;
@@ -7,6 +7,7 @@ pub(crate) mod encryption;
 pub(crate) mod files;
 #[cfg(any(feature = "console", feature = "prometheus"))]
 pub(crate) mod http;
+pub(crate) mod memory;
 pub(crate) mod panics;
 pub(crate) mod random;
 pub(crate) mod spans;

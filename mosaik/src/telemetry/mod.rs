@@ -3,6 +3,7 @@
 //! Hot paths never call the facade. Components count in plain atomics and implement [`Metered`];
 //! each node's [`Sampler`] publishes their values every second.
 
+mod memory;
 #[cfg(feature = "prometheus")]
 mod prometheus;
 mod sample;
@@ -19,6 +20,7 @@ pub(crate) use self::prometheus::Exporter;
 #[cfg(feature = "axum")]
 pub(crate) use self::prometheus::{EXPOSITION, ExporterGuard};
 pub(crate) use self::{
+    memory::MemoryMeter,
     sample::{Metered, Reasons, Sample},
     sampler::{Meters, Sampler},
 };
@@ -119,6 +121,10 @@ macro_rules! metrics {
 metrics! {
     NODE_READY: Gauge "mosaik.network.ready" Count Network
         "1 if the node is ready, as `/readyz` says, else 0";
+    MEMORY_BYTES: Gauge "mosaik.network.memory.bytes" Bytes Network
+        "Resident memory of the node's process, without cached files; 0 except on Linux";
+    MEMORY_LIMIT: Gauge "mosaik.network.memory.limit.bytes" Bytes Network
+        "The machine's memory, or the lower limit of the process's container; 0 except on Linux";
     CONNECTIONS_OPENED: Counter "mosaik.network.connections.opened" Count Network
         "Connections opened to or from peers";
     CONNECTIONS_REFUSED: Counter "mosaik.network.connections.refused" Count Reason

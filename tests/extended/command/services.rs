@@ -155,7 +155,10 @@ async fn size_is_listed_and_a_right_time_is_not_reset() {
     within(secs(30), "the topic", topic.when().online()).await;
     topic.once(1).push("a".repeat(1820)).await.unwrap();
 
-    assert_has(&succeeds(&mut run("groups")).await, &["SIZE", "1.8 KiB"]);
+    assert_has(
+        &succeeds(&mut run("groups")).await,
+        &["SIZE", "1.8 KiB", "STATES", "MEMORY", "LIMIT"],
+    );
     assert_has(
         &super::outcome(&mut run("status")).await.1,
         &[

@@ -70,6 +70,7 @@ pub(crate) struct InspectParts {
     pub(crate) attestation: Arc<sync::Mutex<AttestationReport>>,
     #[cfg(feature = "tee")]
     pub(crate) endorsements: crate::tickets::tee::NodeEndorsements,
+    pub(crate) memory: fn() -> Option<super::MemoryReport>,
     /// False if peers may only ping.
     pub(crate) is_open: bool,
 }
@@ -275,6 +276,7 @@ impl InspectServer {
             members: groups.member_reports(declarations),
             health: Some(NodeHealthReport { unready: groups.readiness().reasons(), connected }),
             departed: Default::default(),
+            memory: (self.parts.memory)(),
             pipelines: self.parts.pipelines.reports(),
             roles: groups.roles().declared().to_vec(),
             clients: groups.client_reports(),

@@ -29,13 +29,39 @@ use crate::{
 pub const MEMBER_HEADING: [&str; 5] = ["member", "role", "lag", "build", "status"];
 
 pub async fn list_all(observer: &Observer, out: &Output) -> anyhow::Result<()> {
-    let groups = observer.overview_with_notes(&observer.survey().await, out).groups;
+    let survey = observer.survey().await;
+    let groups = observer.overview_with_notes(&survey, out).groups;
     let heading = [
         &["group", "kind", "id", "state", "term", "index", "size", "version", "tolerates"][..],
         &MEMBER_HEADING,
     ];
     let rows = groups.iter().flat_map(|group| rows(observer, group));
-    Ok(out.either(&groups, || out.table(&heading.concat(), rows.collect()))?)
+
+    Ok(out.either(&groups, || {
+        out.table(&heading.concat(), rows.collect())?;
+        print_memory(observer, &survey, out)
+    })?)
+}
+
+/// Relates the states of each node that has members to its memory.
+fn print_memory(observer: &Observer, survey: &Survey, out: &Output) -> std::io::Result<()> {
+    let rows = Vec::from_iter(survey.reports().filter_map(|(peer, report)| {
+        let memory = report.memory.filter(|_| !report.members.is_empty())?;
+        let tone = if memory.is_near_limit() { Tone::Warning } else { Tone::Plain };
+        let states = size(report.state_bytes()).into();
+        Some(vec![
+            observer.title(&peer).into(),
+            states,
+            tone.of(size(memory.bytes)),
+            size(memory.limit).into(),
+        ])
+    }));
+
+    if rows.is_empty() {
+        return Ok(());
+    }
+    out.line("")?;
+    out.table(&["node", "states", "memory", "limit"], rows)
 }
 
 /// Returns a row for each member; the first also describes the group.

@@ -1,9 +1,9 @@
-//! Lists the states that are near their limit, or slow to clone.
+//! Lists the states that are near their limit or slow to clone, and the nodes that are short of memory.
 
-use mosaik::inspect::GroupOverview;
+use mosaik::inspect::{GroupOverview, MemoryReport, Survey};
 
 use super::Finding;
-use crate::output::size;
+use crate::{observer::Observer, output::size};
 
 const CHECK: &str = "size";
 
@@ -40,6 +40,18 @@ pub fn check(groups: &[GroupOverview]) -> Vec<Finding> {
         }
     }
     findings
+}
+
+pub fn check_memory(observer: &Observer, survey: &Survey) -> Vec<Finding> {
+    let advice = "the kernel kills it at the limit; remove data, or give it more memory";
+    let findings = survey.reports().filter_map(|(peer, report)| {
+        let memory = report.memory.filter(MemoryReport::is_near_limit)?;
+        let [bytes, limit, states] = [memory.bytes, memory.limit, report.state_bytes()].map(size);
+        let node = observer.title(&peer);
+        let text = format!("{node} takes {bytes} of {limit} of memory, with states of {states}");
+        Some(Finding::warning(CHECK, text, advice))
+    });
+    findings.collect()
 }
 
 /// Returns the remedy for too many keys of `once`, given the node that holds the most.
