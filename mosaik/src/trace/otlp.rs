@@ -118,7 +118,10 @@ impl OtlpExporter {
 impl Drop for OtlpExporter {
     fn drop(&mut self) {
         if let Err(error) = self.0.shutdown_with_timeout(LAST_EXPORT) {
-            tracing::warn!(%error, "the last spans were not exported; check that the collector runs");
+            // The rest of the address may hold a password or a token.
+            let url = otlp_variable("ENDPOINT").and_then(|text| reqwest::Url::parse(&text).ok());
+            let collector = url.map(|url| url.origin().ascii_serialization());
+            tracing::warn!(%error, collector, "the last spans were not exported; check that the collector runs");
         }
     }
 }
