@@ -332,6 +332,33 @@ async fn timer_that_keeps_panicking_is_slowed_down_alone(nodes: [Network; 1]) {
     assert!(ticks >= 195 && (4..=25).contains(&panics), "{ticks} ticks, {panics} panics");
 }
 
+#[mosaik::network_test(sim, seeds = 3)]
+async fn idle_members_free_what_the_last_command_has_removed(nodes: [Network; 3]) {
+    #[mosaik::group_state("tests.large.cache", quorum = 3)]
+    #[derive(Clone, Default)]
+    struct Cache {
+        #[serde(skip)]
+        rows: Arc<()>,
+    }
+
+    #[mosaik::group_state]
+    impl Cache {
+        pub fn replace_rows(&mut self) {
+            self.rows = Arc::new(());
+        }
+    }
+
+    let members = found(&nodes, |node| Cache::join(node, key())).await;
+    members[0].replace_rows().await.unwrap();
+    pass(20).await;
+    let rows_of = |member: &CacheHandle| member.read(|cache| Arc::downgrade(&cache.rows));
+    let rows = Vec::from_iter(members.iter().map(rows_of));
+
+    members[0].replace_rows().await.unwrap();
+    pass(20).await;
+    assert!(rows.iter().all(|rows| rows.strong_count() == 0));
+}
+
 static GATE: Mutex<()> = Mutex::new(());
 static GATED_CLONES: AtomicUsize = AtomicUsize::new(0);
 

@@ -460,7 +460,8 @@ impl ReplicatedState for ReplicaApplier {
     }
 
     fn prepare(&mut self, payload: &LogPayload) -> bool {
-        if !self.replica.needs_savepoint(payload, self.savepoints.is_stale()) {
+        let (is_stale, is_cheap) = (self.savepoints.is_stale(), self.savepoints.is_cheap());
+        if !self.replica.needs_savepoint(payload, is_stale, is_cheap) {
             return false;
         }
 

@@ -36,7 +36,11 @@ impl SavepointSchedule {
 
     pub(super) fn is_stale(&self) -> bool {
         self.apply_time >= MIN_APPLY_TIME.max(self.clone_time() * CLONES)
-            || self.applied_bytes >= MAX_APPLIED_BYTES && self.clone_time() < QUICK_CLONE
+            || self.applied_bytes >= MAX_APPLIED_BYTES && self.is_cheap()
+    }
+
+    pub(super) fn is_cheap(&self) -> bool {
+        self.clone_time() < QUICK_CLONE
     }
 
     /// A long command may have made the state much larger.

@@ -231,6 +231,14 @@ impl LogPayload {
         self.0.first() == Some(&CONTROL)
     }
 
+    pub(crate) fn is_checkpoint(&self) -> bool {
+        self.is_control()
+            && matches!(
+                self.content(),
+                Some(DecodedPayload::Control(Control::Checkpoint | Control::MixedCheckpoint))
+            )
+    }
+
     /// Decodes the payload; `None` if it is malformed or contradicts its header. The whole payload
     /// is validated first, so it is never applied in part.
     pub(crate) fn content(&self) -> Option<DecodedPayload<'_>> {

@@ -6,7 +6,7 @@ use crate::{
         replica::{
             encoding::session_id::SessionId,
             machine::{MachinePanic, SavedState},
-            state::{ApplyOutcome, Control, LogPayload, RestoreError, Step, item::DecodedPayload},
+            state::{ApplyOutcome, LogPayload, RestoreError, Step},
         },
         types::index::{Index, Term},
     },
@@ -28,8 +28,14 @@ impl Replica {
         self.savepoint.is_some()
     }
 
-    /// Returns true if [`Self::save`] must precede this entry. `is_stale` requests that of one with commands.
-    pub(crate) fn needs_savepoint(&mut self, next: &LogPayload, is_stale: bool) -> bool {
+    /// Returns true if [`Self::save`] must precede this entry. `is_stale` requests that of one with commands,
+    /// and `is_cheap` of a checkpoint.
+    pub(crate) fn needs_savepoint(
+        &mut self,
+        next: &LogPayload,
+        is_stale: bool,
+        is_cheap: bool,
+    ) -> bool {
         if self.sharing.is_shared() {
             self.savepoint = None;
             return false;
@@ -37,7 +43,10 @@ impl Replica {
 
         let Some(machine) = self.machine.rewindable() else { return false };
         let Some(savepoint) = &self.savepoint else { return next.commands() > 0 };
-        savepoint.is_full() || next.commands() > 0 && (is_stale || machine.is_shared())
+        // A savepoint keeps what later commands remove. A checkpoint follows even the last of them.
+        savepoint.is_full()
+            || next.commands() > 0 && (is_stale || machine.is_shared())
+            || is_cheap && next.is_checkpoint()
     }
 
     /// Clones the state for a new savepoint, and returns the previous one.
@@ -181,12 +190,7 @@ impl Replica {
         let span_ids = self.span_ids.take();
         for (term, item) in items {
             // A checkpoint would publish an old state.
-            if item.is_control()
-                && matches!(
-                    item.content(),
-                    Some(DecodedPayload::Control(Control::Checkpoint | Control::MixedCheckpoint))
-                )
-            {
+            if item.is_checkpoint() {
                 self.status.time_us = self.status.time_us.max(item.time_us());
                 continue;
             }
