@@ -7,6 +7,10 @@ use api::{ingress, replica};
 use chain::{Chain, check};
 use mosaik::Network;
 
+// Returns freed memory to the system, as glibc's allocator often does not.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 #[mosaik::main(
     "rollup",
     roles(ingress = 2, validator = 2, sequencer = 3, replica = 2),

@@ -90,6 +90,7 @@ impl Rope {
         (0..self.len()).step_by(size).map(move |start| self.slice(start..start + size))
     }
 
+    #[cfg(any(test, feature = "fuzzing"))]
     pub(crate) fn to_bytes(&self) -> Bytes {
         self.slice(0..usize::MAX)
     }

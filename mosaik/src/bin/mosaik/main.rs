@@ -24,6 +24,10 @@ use self::{
     output::Output,
 };
 
+/// It returns freed memory to the system, as glibc's often does not. A console runs for months.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// The exit code after Ctrl-C has cut a command short.
 const INTERRUPTED: u8 = 130;
 

@@ -16,6 +16,7 @@ use anyhow::{Context, bail, ensure};
 use mosaik::{
     Network,
     collections::{CollectionConfig, Map},
+    discovery,
     groups::{GroupKey, Observe, Quorum, Storage},
     imbl::OrdMap,
 };
@@ -153,8 +154,11 @@ impl Rows {
     }
 }
 
+/// Starts a node that does not meet those of other runs.
 async fn start(directory: &Path) -> anyhow::Result<Network> {
-    let builder = Network::builder("memory").offline().bind("127.0.0.1:0".parse()?);
+    let discovery = discovery::Config::builder().with_local(false).with_mdns(false);
+    let builder = Network::builder("memory").offline().with_discovery(discovery);
+    let builder = builder.bind("127.0.0.1:0".parse()?);
     Ok(builder.data_dir(directory).build().await?)
 }
 
@@ -212,7 +216,7 @@ async fn main() -> anyhow::Result<()> {
 
     let empty = memory()?;
     let node = start(directory).await?;
-    let rows = Rows::open(&node, kind).await?;
+    let rows = timeout(STEP_LIMIT, Rows::open(&node, kind)).await??;
     for step in steps {
         timeout(STEP_LIMIT, run_step(step, &rows, count, &node, directory)).await??;
         let added = memory()?.into_iter().zip(empty).map(|(now, empty)| now.saturating_sub(empty));
