@@ -22,6 +22,7 @@ jobs:
           - full systems newest
           - full long
           - full faults postgres
+          - full costs
           - full guide
           - full releases
           - full released-tests
@@ -54,7 +55,7 @@ jobs:
       - name: Prepare the runner
         run: |
           sudo apt-get update -qq
-          sudo apt-get install -y -qq iproute2 nftables postgresql python3-venv
+          sudo apt-get install -y -qq iproute2 nftables postgresql python3-venv valgrind
           sudo sysctl -w kernel.apparmor_restrict_unprivileged_userns=0
 
       - run: .ci/${{ matrix.check }}

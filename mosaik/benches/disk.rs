@@ -7,6 +7,8 @@
 mod cluster;
 mod figures;
 mod reopen;
+#[cfg(feature = "macros")]
+mod snapshot;
 
 use std::{
     io::Write,
@@ -27,6 +29,8 @@ async fn main() {
     writes(&mut figures).await;
     encrypted_writes(&mut figures).await;
     reopen::all(&mut figures).await;
+    #[cfg(feature = "macros")]
+    snapshot::all(&mut figures).await;
     figures.finish();
 }
 

@@ -210,6 +210,12 @@ impl Figures {
         self.print(name, unit, goal, Spread::of(vec![value]), None);
     }
 
+    /// Prints the line of a case and its twin that were measured once.
+    #[allow(dead_code, reason = "each bench uses some")]
+    pub fn single_pair(&mut self, name: &str, unit: Unit, goal: Goal, ours: f64, twin: f64) {
+        self.print(name, unit, goal, Spread::of(vec![ours]), Some(Spread::of(vec![twin])));
+    }
+
     fn print(&mut self, name: &str, unit: Unit, goal: Goal, ours: Spread, twin: Option<Spread>) {
         let ratio = twin.as_ref().map(|twin| ours.median / twin.median);
         let met = goal.is_met(unit, ours.median, ratio.unwrap_or(f64::NAN));
