@@ -90,8 +90,7 @@ install_network_tools() {
 
 install_browser() {
     command -v chromium >/dev/null || apt_install --no-install-recommends chromium
-    command -v npm >/dev/null || apt_install npm
-    npm install --silent --no-package-lock --prefix tests/console
+    npm install --loglevel error --engine-strict --no-package-lock --prefix tests/console
 }
 
 # `--workspace` turns on all features but `tdx-attest`, which links a C library.

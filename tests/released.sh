@@ -63,6 +63,10 @@ against_today() {
     local manifest=$folder/$1/Cargo.toml tests=$folder/$1/tests/Cargo.toml members=(tests)
     sed -i '/^\[workspace.dependencies\]/,$d' "$manifest"
     sed -n '/^\[workspace.dependencies\]/,$p' Cargo.toml >>"$manifest"
+    # But the release's own code needs its own versions of these.
+    for crate in postcard x509-cert; do
+        sed -i "/^$crate = /d; /^\[workspace.dependencies\]/a $(git show "$1:Cargo.toml" | grep "^$crate = " || echo '#')" "$manifest"
+    done
     if has_one_test_program "$1"; then
         sed -i '/^\[dev-dependencies\]/,$d' "$tests"
         sed -n -e '/^\[dev-dependencies\]/a proc-macro2.workspace = true' \

@@ -1,21 +1,13 @@
 #!/usr/bin/env bash
 # Checks that the library, the examples and the integration tests compile for macOS and Windows.
-# micromamba installs a toolchain with both standard libraries, from conda-forge, into target/systems/.
+# rustup installs both standard libraries. The build goes into target/systems/.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 tools=$(realpath -m "${CARGO_TARGET_DIR:-target}")/systems
 export CARGO_TARGET_DIR=$tools/target
 SYSTEMS=(aarch64-apple-darwin x86_64-pc-windows-msvc)
-VERSION=1.96
-
-rust=$tools/rust-$VERSION
-if [ ! -e "$rust/complete" ]; then
-    command -v micromamba >/dev/null || { echo "install micromamba, which fetches the toolchain" >&2; exit 1; }
-    rm -rf "$rust"
-    micromamba create -q -y -p "$rust" -c conda-forge "rust=$VERSION" "${SYSTEMS[@]/#/rust-std-}"
-    touch "$rust/complete"
-fi
-export RUSTC=$rust/bin/rustc
+rustup --quiet target add "${SYSTEMS[@]}"
+mkdir -p "$tools"
 
 # Nothing is linked, so the C parts of ring and blake3 need only leave an archive.
 cat >"$tools/archiver" <<'END'

@@ -37,8 +37,8 @@ jobs:
       # Clippy's lints and the compiler's messages in ui-tests/ depend on the version.
       - name: Install Rust
         run: |
-          rustup toolchain install 1.95.0 --profile minimal --component rustfmt,clippy
-          rustup default 1.95.0
+          rustup toolchain install 1.100.1 --profile minimal --component rustfmt,clippy
+          rustup default 1.100.1
 
       # Jobs build with different features, so each has a cache of its own. Only main writes them.
       - uses: Swatinem/rust-cache@v2
@@ -46,11 +46,15 @@ jobs:
           key: ${{ matrix.check }}
           save-if: ${{ github.ref == 'refs/heads/main' }}
 
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
+
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
 
-      # The scripts can install packages only as root. The runner already has gcc, npm and Chromium.
+      # The scripts can install packages only as root. The runner already has gcc and Chromium.
       # Ubuntu restricts the user namespaces in which tests build their networks.
       - name: Prepare the runner
         run: |

@@ -335,7 +335,7 @@ impl VisitMut for FieldCheck<'_> {
         }
     }
 
-    fn visit_type_bare_fn_mut(&mut self, _: &mut syn::TypeBareFn) {}
+    fn visit_type_fn_ptr_mut(&mut self, _: &mut syn::TypeFnPtr) {}
 }
 
 /// The type to write instead of a reference to `ty`.

@@ -50,7 +50,7 @@ impl Input {
     /// a module.
     pub(super) fn command(&self) -> Option<(Path, Ident)> {
         let mut state = self.end.clone();
-        let method = state.segments.pop()?.into_value().ident;
+        let method = state.segments.pop()?.ident;
         state.segments.pop_punct();
 
         let is_type = state.segments.last()?.ident.to_string().starts_with(char::is_uppercase);

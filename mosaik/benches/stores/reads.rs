@@ -48,7 +48,7 @@ pub async fn all(figures: &mut Figures) {
         // With a concurrent writer that never pauses.
         let writing = map.clone();
         let writer = tokio::spawn(async move {
-            for key in 0.. {
+            for key in 0..u64::MAX {
                 writing.insert(key % keys, key).await.expect("written");
             }
         });

@@ -147,7 +147,7 @@ impl HelloSections {
 }
 
 fn encode<T: Serialize>(section: &T) -> Bytes {
-    postcard::to_stdvec(section).expect("writing plain data to memory cannot fail").into()
+    postcard::to_vec(section).expect("writing plain data to memory cannot fail").into()
 }
 
 pub(super) fn decode<T: DeserializeOwned>(section: &[u8]) -> Result<T, CloseReason> {

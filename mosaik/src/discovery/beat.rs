@@ -203,7 +203,7 @@ mod tests {
     fn a_beat_is_small_and_verifies_in_its_own_network_only() {
         let beat = Beat::sign(&key(1), &tag("a"), VERSION, 3, Duration::from_secs(45));
         let raw = Raw::from(beat.clone());
-        assert!(postcard::to_stdvec(&raw).unwrap().len() <= 130);
+        assert!(postcard::to_vec(&raw).unwrap().len() <= 130);
         assert_eq!(raw.clone().verify(&tag("a")), Ok(beat));
         assert_eq!(raw.verify(&tag("b")), Err(Refusal::Forged));
     }

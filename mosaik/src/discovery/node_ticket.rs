@@ -75,7 +75,7 @@ impl From<NodeTicket> for EndpointAddr {
 
 impl fmt::Display for NodeTicket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut bytes = postcard::to_stdvec(&(&self.0.id, &self.0.addrs))
+        let mut bytes = postcard::to_vec(&(&self.0.id, &self.0.addrs))
             .expect("writing plain data to memory cannot fail");
         bytes.extend_from_slice(&checksum(&bytes));
         f.write_str(PREFIX)?;

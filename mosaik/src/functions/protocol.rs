@@ -58,7 +58,8 @@ pub(super) struct CallHeader {
 impl CallHeader {
     pub(super) fn to_bytes(&self) -> Vec<u8> {
         // It is plain data, and all of it can be encoded.
-        let mut bytes = postcard::to_extend(self, Vec::with_capacity(64)).unwrap_or_default();
+        let mut bytes = Vec::with_capacity(64);
+        postcard::to_extend(self, &mut bytes).unwrap_or_default();
         if self.item.is_none() {
             return bytes;
         }
@@ -67,7 +68,8 @@ impl CallHeader {
         if self.unusable.is_none() {
             bytes.push(0);
         }
-        postcard::to_extend(&self.item, bytes).unwrap_or_default()
+        postcard::to_extend(&self.item, &mut bytes).unwrap_or_default();
+        bytes
     }
 }
 

@@ -83,7 +83,7 @@ fn comparisons_and_conversions_of_the_published_api_compile() {
 #[test]
 fn serde_is_strict_hex_in_text_and_raw_bytes_in_binary() {
     let id = UniqueId::from("x");
-    assert_eq!(postcard::to_allocvec(&id).unwrap(), id.as_bytes());
+    assert_eq!(postcard::to_vec(&id).unwrap(), id.as_bytes());
     assert_eq!(postcard::from_bytes::<UniqueId>(id.as_bytes()).unwrap(), id);
     let json = serde_json::to_string(&id).unwrap();
     assert_eq!(json, format!("\"{id}\""));

@@ -7,7 +7,7 @@ use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
     decode::{BoundedDecoder, DecodeError},
-    encode::encode_into,
+    encode::{PostcardError, encode_into},
     json::CURE,
 };
 use crate::{
@@ -52,17 +52,27 @@ thread_local! {
 
 /// Returns an error of `Serialize` whose text reaches the [`EncodeError`].
 pub(super) fn explained<E: serde::ser::Error>(cause: String) -> E {
-    if type_name::<E>() == type_name::<postcard::Error>() {
+    if type_name::<E>() == type_name::<PostcardError>() {
         CAUSE.set(Some(cause.clone()));
     }
     E::custom(cause)
 }
 
-impl From<postcard::Error> for EncodeError {
-    fn from(error: postcard::Error) -> Self {
+impl From<PostcardError> for EncodeError {
+    fn from(error: PostcardError) -> Self {
         match error {
-            postcard::Error::SerializeSeqLengthUnknown => Self::LengthUnknown,
+            PostcardError::SeqLengthUnknown => Self::LengthUnknown,
             _ => CAUSE.take().map_or(Self::Refused, Self::Unreadable),
+        }
+    }
+}
+
+/// For a hand-written encoding that uses postcard 1.
+impl From<postcard_1::Error> for EncodeError {
+    fn from(error: postcard_1::Error) -> Self {
+        match error {
+            postcard_1::Error::SerializeSeqLengthUnknown => Self::LengthUnknown,
+            _ => Self::Refused,
         }
     }
 }

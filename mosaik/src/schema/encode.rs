@@ -5,7 +5,7 @@
 mod pieces;
 mod sorter;
 
-use std::{any::type_name, fmt::Display, slice};
+use std::{any::type_name, convert::Infallible, fmt::Display, slice};
 
 use bytes::{BufMut, BytesMut};
 use postcard::ser_flavors::Flavor;
@@ -13,6 +13,10 @@ use serde::{Serialize, Serializer, ser};
 
 pub(crate) use self::pieces::{encode_in_pieces, hash_for_digest};
 use super::codec::EncodeError;
+
+/// Appending to a buffer cannot fail, so only the value can.
+pub(super) type PostcardError = postcard::SerializerError<Infallible, Infallible>;
+type Encoded<T> = Result<T, PostcardError>;
 
 /// The forms differ only in this:
 ///
@@ -100,11 +104,7 @@ fn is_unordered(name: &str) -> bool {
     matches!(own_name(name), "HashMap" | "HashSet" | "GenericHashMap" | "GenericHashSet")
 }
 
-fn put<T: Serialize + ?Sized>(
-    out: &mut BytesMut,
-    format: EncodingForm,
-    value: &T,
-) -> postcard::Result<()> {
+fn put<T: Serialize + ?Sized>(out: &mut BytesMut, format: EncodingForm, value: &T) -> Encoded<()> {
     value.serialize(ValueEncoder { out, format, name: type_name::<T> })
 }
 
@@ -117,24 +117,20 @@ struct ValueEncoder<'a> {
 }
 
 impl<'a> ValueEncoder<'a> {
-    fn put<T: Serialize + ?Sized>(&mut self, value: &T) -> postcard::Result<()> {
+    fn put<T: Serialize + ?Sized>(&mut self, value: &T) -> Encoded<()> {
         put(self.out, self.format, value)
     }
 
     #[inline]
     fn postcard(self) -> postcard::Serializer<Append<'a>> {
-        postcard::Serializer { output: Append(self.out) }
+        postcard::Serializer::from_flavor(Append(self.out))
     }
 
     /// Begins a sequence or map.
     #[inline]
-    fn collection(
-        mut self,
-        len: Option<usize>,
-        is_map: bool,
-    ) -> postcard::Result<CompoundEncoder<'a>> {
+    fn collection(mut self, len: Option<usize>, is_map: bool) -> Encoded<CompoundEncoder<'a>> {
         if self.format != EncodingForm::Digest {
-            self.put(&(len.ok_or(postcard::Error::SerializeSeqLengthUnknown)? as u64))?;
+            self.put(&(len.ok_or(PostcardError::SeqLengthUnknown)? as u64))?;
         }
 
         let is_sorted = self.format.sorts(self.name, is_map);
@@ -158,7 +154,7 @@ impl<'a> ValueEncoder<'a> {
 macro_rules! numbers {
     ($($name:ident: $number:ty),* $(,)?) => {$(
         #[inline]
-        fn $name(self, number: $number) -> postcard::Result<()> {
+        fn $name(self, number: $number) -> Encoded<()> {
             match self.format {
                 EncodingForm::Plain | EncodingForm::Canonical => self.postcard().$name(number)?,
                 EncodingForm::Digest => self.out.extend_from_slice(&number.to_le_bytes()),
@@ -170,7 +166,7 @@ macro_rules! numbers {
 
 impl<'a> Serializer for ValueEncoder<'a> {
     type Ok = ();
-    type Error = postcard::Error;
+    type Error = PostcardError;
     type SerializeSeq = CompoundEncoder<'a>;
     type SerializeTuple = CompoundEncoder<'a>;
     type SerializeTupleStruct = CompoundEncoder<'a>;
@@ -186,12 +182,12 @@ impl<'a> Serializer for ValueEncoder<'a> {
     }
 
     #[inline]
-    fn serialize_bool(self, value: bool) -> postcard::Result<()> {
+    fn serialize_bool(self, value: bool) -> Encoded<()> {
         self.serialize_u8(value.into())
     }
 
     #[inline]
-    fn serialize_char(self, value: char) -> postcard::Result<()> {
+    fn serialize_char(self, value: char) -> Encoded<()> {
         match self.format {
             EncodingForm::Plain | EncodingForm::Canonical => self.postcard().serialize_char(value),
             EncodingForm::Digest => self.serialize_u32(value.into()),
@@ -199,18 +195,18 @@ impl<'a> Serializer for ValueEncoder<'a> {
     }
 
     #[inline]
-    fn serialize_str(self, value: &str) -> postcard::Result<()> {
+    fn serialize_str(self, value: &str) -> Encoded<()> {
         self.serialize_bytes(value.as_bytes())
     }
 
     #[inline]
-    fn serialize_bytes(mut self, value: &[u8]) -> postcard::Result<()> {
+    fn serialize_bytes(mut self, value: &[u8]) -> Encoded<()> {
         self.put(&(value.len() as u64))?;
         self.out.extend_from_slice(value);
         Ok(())
     }
 
-    fn collect_str<T: Display + ?Sized>(self, value: &T) -> postcard::Result<()> {
+    fn collect_str<T: Display + ?Sized>(self, value: &T) -> Encoded<()> {
         match self.format {
             EncodingForm::Plain | EncodingForm::Canonical => self.postcard().collect_str(value),
             EncodingForm::Digest => self.serialize_str(&value.to_string()),
@@ -218,32 +214,27 @@ impl<'a> Serializer for ValueEncoder<'a> {
     }
 
     #[inline]
-    fn serialize_none(self) -> postcard::Result<()> {
+    fn serialize_none(self) -> Encoded<()> {
         self.serialize_u8(0)
     }
 
-    fn serialize_some<T: Serialize + ?Sized>(mut self, value: &T) -> postcard::Result<()> {
+    fn serialize_some<T: Serialize + ?Sized>(mut self, value: &T) -> Encoded<()> {
         self.out.extend_from_slice(&[1]);
         self.put(value)
     }
 
     #[inline]
-    fn serialize_unit(self) -> postcard::Result<()> {
+    fn serialize_unit(self) -> Encoded<()> {
         Ok(())
     }
 
     #[inline]
-    fn serialize_unit_struct(self, _: &'static str) -> postcard::Result<()> {
+    fn serialize_unit_struct(self, _: &'static str) -> Encoded<()> {
         Ok(())
     }
 
     #[inline]
-    fn serialize_unit_variant(
-        self,
-        _: &'static str,
-        index: u32,
-        _: &'static str,
-    ) -> postcard::Result<()> {
+    fn serialize_unit_variant(self, _: &'static str, index: u32, _: &'static str) -> Encoded<()> {
         self.serialize_u32(index)
     }
 
@@ -251,7 +242,7 @@ impl<'a> Serializer for ValueEncoder<'a> {
         mut self,
         _: &'static str,
         value: &T,
-    ) -> postcard::Result<()> {
+    ) -> Encoded<()> {
         self.put(value)
     }
 
@@ -261,18 +252,18 @@ impl<'a> Serializer for ValueEncoder<'a> {
         index: u32,
         _: &'static str,
         value: &T,
-    ) -> postcard::Result<()> {
+    ) -> Encoded<()> {
         self.put(&index)?;
         self.put(value)
     }
 
     #[inline]
-    fn serialize_seq(self, len: Option<usize>) -> postcard::Result<CompoundEncoder<'a>> {
+    fn serialize_seq(self, len: Option<usize>) -> Encoded<CompoundEncoder<'a>> {
         self.collection(len, false)
     }
 
     /// Serde passes `Vec<u8>` and `[u8]` here, and by default they would be appended byte by byte.
-    fn collect_seq<I>(self, elements: I) -> postcard::Result<()>
+    fn collect_seq<I>(self, elements: I) -> Encoded<()>
     where
         I: IntoIterator<Item: Serialize>,
     {
@@ -292,16 +283,12 @@ impl<'a> Serializer for ValueEncoder<'a> {
     }
 
     #[inline]
-    fn serialize_tuple(self, _: usize) -> postcard::Result<CompoundEncoder<'a>> {
+    fn serialize_tuple(self, _: usize) -> Encoded<CompoundEncoder<'a>> {
         Ok(self.compound())
     }
 
     #[inline]
-    fn serialize_tuple_struct(
-        self,
-        _: &'static str,
-        _: usize,
-    ) -> postcard::Result<CompoundEncoder<'a>> {
+    fn serialize_tuple_struct(self, _: &'static str, _: usize) -> Encoded<CompoundEncoder<'a>> {
         Ok(self.compound())
     }
 
@@ -312,18 +299,18 @@ impl<'a> Serializer for ValueEncoder<'a> {
         index: u32,
         _: &'static str,
         _: usize,
-    ) -> postcard::Result<CompoundEncoder<'a>> {
+    ) -> Encoded<CompoundEncoder<'a>> {
         self.put(&index)?;
         Ok(self.compound())
     }
 
     #[inline]
-    fn serialize_map(self, len: Option<usize>) -> postcard::Result<CompoundEncoder<'a>> {
+    fn serialize_map(self, len: Option<usize>) -> Encoded<CompoundEncoder<'a>> {
         self.collection(len, true)
     }
 
     #[inline]
-    fn serialize_struct(self, _: &'static str, _: usize) -> postcard::Result<CompoundEncoder<'a>> {
+    fn serialize_struct(self, _: &'static str, _: usize) -> Encoded<CompoundEncoder<'a>> {
         Ok(self.compound())
     }
 
@@ -334,7 +321,7 @@ impl<'a> Serializer for ValueEncoder<'a> {
         index: u32,
         _: &'static str,
         _: usize,
-    ) -> postcard::Result<CompoundEncoder<'a>> {
+    ) -> Encoded<CompoundEncoder<'a>> {
         self.put(&index)?;
         Ok(self.compound())
     }
@@ -357,7 +344,7 @@ struct CompoundEncoder<'a> {
 }
 
 impl CompoundEncoder<'_> {
-    fn part<T: Serialize + ?Sized>(&mut self, value: &T) -> postcard::Result<()> {
+    fn part<T: Serialize + ?Sized>(&mut self, value: &T) -> Encoded<()> {
         self.count += 1;
         if let Some(starts) = &mut self.starts {
             starts.push(self.out.len());
@@ -366,11 +353,11 @@ impl CompoundEncoder<'_> {
     }
 
     /// Writes `len` parts of one byte each. The compiler turns this loop into a copy.
-    fn bytes(&mut self, len: usize, bytes: impl Iterator<Item: Serialize>) -> postcard::Result<()> {
+    fn bytes(&mut self, len: usize, bytes: impl Iterator<Item: Serialize>) -> Encoded<()> {
         let start = self.out.len();
         self.out.resize(start + len, 0);
         for (target, byte) in self.out[start..].iter_mut().zip(bytes) {
-            postcard::to_slice(&byte, slice::from_mut(target))?;
+            postcard::to_slice(&byte, slice::from_mut(target)).map_err(ser::Error::custom)?;
         }
 
         self.count += len as u64;
@@ -408,18 +395,18 @@ macro_rules! of_parts {
     ($($kind:ident: $name:ident($($key:ty)?)),* $(,)?) => {$(
         impl ser::$kind for CompoundEncoder<'_> {
             type Ok = ();
-            type Error = postcard::Error;
+            type Error = PostcardError;
 
             fn $name<T: Serialize + ?Sized>(
                 &mut self,
                 $(_: $key,)?
                 value: &T,
-            ) -> postcard::Result<()> {
+            ) -> Encoded<()> {
                 self.part(value)
             }
 
             #[inline]
-            fn end(self) -> postcard::Result<()> {
+            fn end(self) -> Encoded<()> {
                 self.finish();
                 Ok(())
             }
@@ -439,17 +426,17 @@ of_parts! {
 /// A part is a key with its value.
 impl ser::SerializeMap for CompoundEncoder<'_> {
     type Ok = ();
-    type Error = postcard::Error;
+    type Error = PostcardError;
 
-    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> postcard::Result<()> {
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Encoded<()> {
         self.part(key)
     }
 
-    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> postcard::Result<()> {
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Encoded<()> {
         put(self.out, self.format, value)
     }
 
-    fn end(self) -> postcard::Result<()> {
+    fn end(self) -> Encoded<()> {
         self.finish();
         Ok(())
     }
@@ -460,20 +447,22 @@ struct Append<'a>(&'a mut BytesMut);
 
 impl Flavor for Append<'_> {
     type Output = ();
+    type PushError = Infallible;
+    type FinalizeError = Infallible;
 
     #[inline]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+    fn try_push(&mut self, byte: u8) -> Result<(), Infallible> {
         self.0.extend_from_slice(&[byte]);
         Ok(())
     }
 
     #[inline]
-    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+    fn try_extend(&mut self, bytes: &[u8]) -> Result<(), Infallible> {
         self.0.extend_from_slice(bytes);
         Ok(())
     }
 
-    fn finalize(self) -> postcard::Result<()> {
+    fn finalize(self) -> Result<(), Infallible> {
         Ok(())
     }
 }

@@ -66,7 +66,7 @@ mod tests {
         for number in [0, 1, 0x7f, 0x80, 300, 0x3fff, 0x4000, 1 << 32, u64::MAX] {
             let mut out = Vec::new();
             put(&mut out, number);
-            assert_eq!(out, postcard::to_allocvec(&number).unwrap());
+            assert_eq!(out, postcard::to_vec(&number).unwrap());
             assert_eq!(len(number), out.len());
             assert_eq!(take_u64(&out[..out.len() - 1]), Err(VarintError::Incomplete));
             out.push(9);

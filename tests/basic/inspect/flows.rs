@@ -91,7 +91,7 @@ fn each_flow_has_the_rate_of_its_own_step() {
         let sensor = Reading::producer(&nodes[0]);
         tokio::spawn(async move {
             let mut ticks = interval(Duration::from_millis(100));
-            for value in 0.. {
+            for value in 0..1_000_000 {
                 ticks.tick().await;
                 sensor.send(Reading(value)).await.unwrap();
             }

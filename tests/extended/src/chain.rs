@@ -37,6 +37,7 @@ pub fn key() -> GroupKey {
 
 /// Prints each item, and refuses every tenth. Later items often overtake earlier ones.
 #[mosaik::function("tests.check")]
+#[allow(clippy::result_unit_err)]
 pub async fn check(tx: Tx) -> Result<Result<Tx, ()>, ()> {
     println!("checked {} {}", tx.0, tx.1);
     tokio::time::sleep(Duration::from_millis(tx.1 * 7 % 60)).await;

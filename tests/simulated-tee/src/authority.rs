@@ -1,21 +1,20 @@
 //! Authorities: they issue certificates, and revoke them.
 
-use std::{str::FromStr, time::Duration};
+use std::{convert::Infallible, str::FromStr, time::Duration};
 
 use chrono::{DateTime, TimeDelta, Utc};
 use p256::ecdsa::signature::Signer as _;
 use rsa::{
-    RsaPrivateKey,
     pkcs8::EncodePublicKey,
-    rand_core::{CryptoRng, Error, RngCore},
+    rand_core::{TryCryptoRng, TryRng, utils::next_word_via_fill},
     sha2::Sha384,
     signature::{RandomizedSigner as _, SignatureEncoding as _},
 };
 use x509_cert::{
-    Certificate, TbsCertificate, Version,
-    crl::{CertificateList, RevokedCert, TbsCertList},
+    Version,
+    crl::{RevokedCert, TbsCertList},
     der::{
-        Decode, Encode,
+        Decode, Encode, Tag, TagNumber,
         asn1::{Any, BitString, OctetString, UtcTime},
         oid::ObjectIdentifier,
     },
@@ -23,7 +22,7 @@ use x509_cert::{
     name::Name,
     serial_number::SerialNumber,
     spki::{AlgorithmIdentifierOwned, DynSignatureAlgorithmIdentifier, SubjectPublicKeyInfoOwned},
-    time::{Time, Validity as Span},
+    time::Time,
 };
 
 use crate::bytes_of;
@@ -75,7 +74,7 @@ impl PrivateKey {
     }
 
     pub(crate) fn rsa(name: &str) -> Self {
-        let key = RsaPrivateKey::new(&mut SeededRng::from(name), 2048).unwrap();
+        let key = rsa::PrivateKey::new(&mut SeededRng::from(name), 2048).unwrap();
         Self::Rsa(Box::new(rsa::pss::SigningKey::new(key)))
     }
 
@@ -185,28 +184,19 @@ impl Authority {
             extension(KEY_USAGE, true, usage),
         ];
         extensions.extend(subject.extensions);
-        let content = TbsCertificate {
-            version: Version::V3,
-            serial_number: SerialNumber::new(&[subject.serial]).unwrap(),
-            signature: self.key.algorithm(),
-            issuer: name(&self.name),
-            validity: Span {
-                not_before: time(subject.validity.from),
-                not_after: time(subject.validity.until),
-            },
-            subject: name(subject.name),
-            subject_public_key_info: subject.key.public(),
-            issuer_unique_id: None,
-            subject_unique_id: None,
-            extensions: Some(extensions),
-        };
-        let signature = self.key.sign_certificate(&content.to_der().unwrap());
-        let certificate = Certificate {
-            signature_algorithm: content.signature.clone(),
-            tbs_certificate: content,
-            signature: BitString::from_bytes(&signature).unwrap(),
-        };
-        certificate.to_der().unwrap()
+
+        // The crate's own type can be made only by its builder, which refuses the faults that tests need.
+        let (from, until) = (time(subject.validity.from), time(subject.validity.until));
+        self.signed(sequence(&[
+            explicit(0, &Version::V3),
+            subject.serial.to_der().unwrap(),
+            self.key.algorithm().to_der().unwrap(),
+            name(&self.name).to_der().unwrap(),
+            sequence(&[from.to_der().unwrap(), until.to_der().unwrap()]),
+            name(subject.name).to_der().unwrap(),
+            subject.key.public().to_der().unwrap(),
+            explicit(3, &extensions),
+        ]))
     }
 
     /// The list of the certificates that it has revoked.
@@ -216,7 +206,7 @@ impl Authority {
             revocation_date: time(validity.from),
             crl_entry_extensions: None,
         };
-        let content = TbsCertList {
+        let content: TbsCertList = TbsCertList {
             version: Version::V2,
             signature: self.key.algorithm(),
             issuer: name(&self.name),
@@ -226,14 +216,20 @@ impl Authority {
                 .then(|| serials.iter().map(revoked).collect()),
             crl_extensions: Some(vec![extension(CRL_NUMBER, false, &[2, 1, 1])]),
         };
-        let signature = self.key.sign_certificate(&content.to_der().unwrap());
-        let list = CertificateList {
-            signature_algorithm: content.signature.clone(),
-            tbs_cert_list: content,
-            signature: BitString::from_bytes(&signature).unwrap(),
-        };
-        list.to_der().unwrap()
+        self.signed(content.to_der().unwrap())
     }
+
+    /// A certificate or a list of revocations with this content.
+    fn signed(&self, content: Vec<u8>) -> Vec<u8> {
+        let signature = BitString::from_bytes(&self.key.sign_certificate(&content)).unwrap();
+        sequence(&[content, self.key.algorithm().to_der().unwrap(), signature.to_der().unwrap()])
+    }
+}
+
+/// A field that is known by its number.
+fn explicit(number: u32, value: &impl Encode) -> Vec<u8> {
+    let tag = Tag::ContextSpecific { constructed: true, number: TagNumber(number) };
+    Any::new(tag, value.to_der().unwrap()).unwrap().to_der().unwrap()
 }
 
 pub(crate) fn extension(oid: ObjectIdentifier, critical: bool, content: &[u8]) -> Extension {
@@ -247,7 +243,7 @@ pub(crate) fn extension_of(oid: &str, content: &impl Encode) -> Extension {
 
 /// A sequence of values.
 pub(crate) fn sequence(values: &[Vec<u8>]) -> Vec<u8> {
-    Any::new(x509_cert::der::Tag::Sequence, values.concat()).unwrap().to_der().unwrap()
+    Any::new(Tag::Sequence, values.concat()).unwrap().to_der().unwrap()
 }
 
 fn name(text: &str) -> Name {
@@ -271,27 +267,25 @@ impl From<&str> for SeededRng {
     }
 }
 
-impl RngCore for SeededRng {
-    fn next_u32(&mut self) -> u32 {
-        rsa::rand_core::impls::next_u32_via_fill(self)
+impl TryRng for SeededRng {
+    type Error = Infallible;
+
+    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
+        next_word_via_fill(self)
     }
 
-    fn next_u64(&mut self) -> u64 {
-        rsa::rand_core::impls::next_u64_via_fill(self)
+    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
+        next_word_via_fill(self)
     }
 
-    fn fill_bytes(&mut self, bytes: &mut [u8]) {
+    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
         for part in bytes.chunks_mut(32) {
             self.number += 1;
             let next = bytes_of::<32>(&format!("{} {}", self.name, self.number));
             part.copy_from_slice(&next[..part.len()]);
         }
-    }
-
-    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Error> {
-        self.fill_bytes(bytes);
         Ok(())
     }
 }
 
-impl CryptoRng for SeededRng {}
+impl TryCryptoRng for SeededRng {}

@@ -168,7 +168,7 @@ fn tls_config(attacker: &Attacker, lane: &[u8]) -> Result<ClientConfig, Error> {
     let public = [PUBLIC_PREFIX, attacker.key.public().as_bytes()].concat();
     let key = CertifiedKey::new(vec![public.into()], ring::sign::any_eddsa_type(&secret)?);
 
-    let mut config = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let mut config = ClientConfig::builder_with_provider(mosaik::iroh::tls::default_provider())
         .with_protocol_versions(&[&TLS13])?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(ExpectedKey(attacker.target.id)))

@@ -202,7 +202,7 @@ pub(super) enum Answer {
 }
 
 pub(super) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("plain data can be encoded")
+    postcard::to_vec(value).expect("plain data can be encoded")
 }
 
 /// A message with its length in front.

@@ -3,7 +3,8 @@
 use quote::format_ident;
 use syn::{
     Attribute, Expr, FnArg, GenericParam, Generics, Ident, Pat, PatType, Path, Receiver,
-    ReturnType, Signature, Token, Type, Visibility, ext::IdentExt, parse_quote, spanned::Spanned,
+    ReceiverKind, ReturnType, Safety, Signature, Token, Type, Visibility, ext::IdentExt,
+    parse_quote, spanned::Spanned,
 };
 
 use super::{
@@ -280,7 +281,18 @@ fn check_timer(Function { vis, sig, .. }: &Function, errors: &mut Errors) {
 }
 
 fn is_mutable(receiver: &Receiver) -> bool {
-    matches!(&*receiver.ty, Type::Reference(reference) if reference.mutability.is_some())
+    borrows_mutably(receiver) == Some(true)
+}
+
+/// Returns `None` if the receiver is no reference.
+fn borrows_mutably(receiver: &Receiver) -> Option<bool> {
+    match &receiver.kind {
+        ReceiverKind::Reference(_, _, mutability) => Some(mutability.is_some()),
+        ReceiverKind::Typed(_, ty) if let Type::Reference(reference) = &**ty => {
+            Some(reference.mutability.is_some())
+        }
+        _ => None,
+    }
 }
 
 fn is_private(vis: &Visibility) -> bool {
@@ -292,10 +304,10 @@ fn is_private(vis: &Visibility) -> bool {
 }
 
 fn kind(receiver: &Receiver, errors: &mut Errors) -> Option<Kind> {
-    match &*receiver.ty {
-        Type::Reference(reference) if reference.mutability.is_some() => Some(Kind::Command),
-        Type::Reference(_) => Some(Kind::Query),
-        _ => {
+    match borrows_mutably(receiver) {
+        Some(true) => Some(Kind::Command),
+        Some(false) => Some(Kind::Query),
+        None => {
             errors.at(
                 receiver,
                 "a public method takes `&mut self`, which makes it a command, or `&self`, which \
@@ -325,7 +337,7 @@ fn check_signature(sig: &Signature, kind: Kind, errors: &mut Errors) {
             format!("a {noun} runs inside of the replicated state and cannot wait: remove `async`"),
         );
     }
-    if let Some(word) = &sig.unsafety {
+    if let Safety::Unsafe(word) = &sig.safety {
         errors.at(
             word,
             format!("a {noun} is called by the group itself and cannot be `unsafe`: remove it"),

@@ -2,7 +2,7 @@
 
 use quote::ToTokens;
 use syn::{
-    Expr, Lifetime, Lit, Type, TypeArray, TypeBareFn, TypeImplTrait, TypeNever, TypeReference,
+    Expr, Lifetime, Lit, Type, TypeArray, TypeFnPtr, TypeImplTrait, TypeNever, TypeReference,
     TypeTraitObject,
     visit_mut::{VisitMut, visit_type_array_mut},
 };
@@ -85,5 +85,5 @@ impl VisitMut for Check<'_> {
     }
 
     /// serde's to refuse.
-    fn visit_type_bare_fn_mut(&mut self, _: &mut TypeBareFn) {}
+    fn visit_type_fn_ptr_mut(&mut self, _: &mut TypeFnPtr) {}
 }

@@ -356,8 +356,8 @@ impl PeerEntry {
     fn encode(&self) -> Vec<u8> {
         let PeerEntryContent { body, former_starts, .. } = &*self.0;
         let encoded = match former_starts.is_empty() {
-            true => postcard::to_stdvec(body),
-            false => postcard::to_stdvec(&(body, former_starts)),
+            true => postcard::to_vec(body),
+            false => postcard::to_vec(&(body, former_starts)),
         };
         encoded.expect("writing plain data to memory cannot fail")
     }

@@ -38,7 +38,7 @@ mod tests {
         let entry = (1..=20).fold(entry, PeerEntry::with_former_start);
         let signed = entry.at_version(PeerEntryVersion::new(21, 21)).sign(&key).unwrap();
         let received: SignedPeerEntry =
-            postcard::from_bytes(&postcard::to_stdvec(&signed).unwrap()).unwrap();
+            postcard::from_bytes(&postcard::to_vec(&signed).unwrap()).unwrap();
         let ended = Vec::from_iter((0..=22).filter(|start| received.has_restarted_since(*start)));
         assert_eq!(ended, [0, 17, 18, 19, 20]);
     }

@@ -157,7 +157,7 @@ fn a_signed_entry_survives_every_encoding() {
     let signed = full.sign(&key(1)).unwrap();
     let beat = Beat::sign(&key(1), &tag(), signed.update_version(), 9, Duration::from_secs(45));
     let signed = signed.with_beat(Some(beat.clone()));
-    let bytes = postcard::to_stdvec(&signed).unwrap();
+    let bytes = postcard::to_vec(&signed).unwrap();
     let decoded: SignedPeerEntry = postcard::from_bytes(&bytes).unwrap();
     assert_eq!(decoded, signed);
     assert_eq!(decoded.entry(), signed.entry());
@@ -173,7 +173,7 @@ fn a_signed_entry_survives_every_encoding() {
 fn the_id_of_the_network_is_not_in_the_bytes() {
     let signed = entry(1).sign(&key(1)).unwrap();
     let id = *signed.network_id();
-    let bytes = postcard::to_stdvec(&signed).unwrap();
+    let bytes = postcard::to_vec(&signed).unwrap();
     assert!(!bytes.windows(32).any(|window| window == id.as_bytes()));
     let decoded: SignedPeerEntry = postcard::from_bytes(&bytes).unwrap();
     assert_ne!(*decoded.network_id(), id);
@@ -235,7 +235,7 @@ proptest! {
     #[test]
     fn mutated_entries_are_refused_or_the_same(at in 0_usize..400, flip in 1_u8..) {
         let signed = entry(1).add_tags(["a", "b"]).add_streams("s").sign(&key(1)).unwrap();
-        let mut bytes = postcard::to_stdvec(&signed).unwrap();
+        let mut bytes = postcard::to_vec(&signed).unwrap();
         let at = at % bytes.len();
         bytes[at] ^= flip;
         if let Ok(decoded) = postcard::from_bytes::<SignedPeerEntry>(&bytes) {
@@ -258,7 +258,7 @@ proptest! {
             .add_tags(tags.into_iter().map(Tag::from_bytes));
         let signed = entry.clone().sign(&key(1)).unwrap();
         let decoded: SignedPeerEntry =
-            postcard::from_bytes(&postcard::to_stdvec(&signed).unwrap()).unwrap();
+            postcard::from_bytes(&postcard::to_vec(&signed).unwrap()).unwrap();
         prop_assert_eq!(decoded.entry(), &entry);
         // Entries that were only decoded can be dated and shown without a panic.
         let _ = (decoded.updated_at(), decoded.started_at(), decoded.uptime());

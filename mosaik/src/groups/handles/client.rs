@@ -126,6 +126,7 @@ impl<M: StateMachine> Client<M> {
     ///
     /// # Errors
     /// If this node stops first.
+    #[expect(clippy::result_large_err, reason = "it is returned once, when the node ends")]
     pub fn history(
         &self,
     ) -> impl Future<Output = Result<GroupHistory, GroupFailure>> + Send + use<M> {

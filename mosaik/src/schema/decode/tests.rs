@@ -56,7 +56,7 @@ fn samples() -> impl Strategy<Value = Sample> {
 
 /// Both decoders read what postcard writes, and ours nothing more and nothing less.
 fn agrees<T: Serialize + DeserializeOwned + PartialEq + std::fmt::Debug>(value: &T) {
-    let bytes = postcard::to_allocvec(value).unwrap();
+    let bytes = postcard::to_vec(value).unwrap();
     assert_eq!(encode(value).unwrap(), bytes);
     assert_eq!(&decode::<T>(&bytes).unwrap(), value);
     assert_eq!(&postcard::from_bytes::<T>(&bytes).unwrap(), value);
@@ -110,7 +110,7 @@ proptest! {
         byte: u8,
         how in 0..3,
     ) {
-        let mut bytes = postcard::to_allocvec(&value).unwrap();
+        let mut bytes = postcard::to_vec(&value).unwrap();
         let at = at.index(bytes.len());
         match how {
             0 => bytes[at] = byte,

@@ -4,10 +4,11 @@
 use std::{any::type_name, fmt::Display};
 
 use bytes::BufMut;
-use postcard::{Error, Result};
 use serde::{Serialize, Serializer, ser};
 
-use super::{EncodingForm, ValueEncoder, encode_for_digest, put, sorter::PartSorter};
+use super::{
+    Encoded, EncodingForm, PostcardError, ValueEncoder, encode_for_digest, put, sorter::PartSorter,
+};
 use crate::{
     schema::{EncodeError, varint},
     util::{
@@ -20,14 +21,12 @@ use crate::{
 pub(crate) fn encode_in_pieces<T: Serialize + ?Sized>(
     value: &T,
     out: &mut dyn StateWriter,
-) -> std::result::Result<(), EncodeError> {
+) -> Result<(), EncodeError> {
     Ok(PieceWriter::new(out, EncodingForm::Plain).put(value)?)
 }
 
 /// Returns the blake3 hash of a value's form for digests.
-pub(crate) fn hash_for_digest<T: Serialize + ?Sized>(
-    value: &T,
-) -> std::result::Result<[u8; 32], EncodeError> {
+pub(crate) fn hash_for_digest<T: Serialize + ?Sized>(value: &T) -> Result<[u8; 32], EncodeError> {
     let mut hasher = BackgroundHasher::new();
     let encode = |out: &mut dyn StateWriter| PieceWriter::new(out, EncodingForm::Digest).put(value);
     match in_batches(encode, |batch| hasher.update(batch)) {
@@ -50,7 +49,7 @@ impl<'a> PieceWriter<'a> {
 
     /// A map that must be sorted is serialized once for each pass of the sorter. Its parts never come here,
     /// so the value that leaves the sorter busy is that map.
-    fn put<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
+    fn put<T: Serialize + ?Sized>(&mut self, value: &T) -> Encoded<()> {
         for _ in 0..PartSorter::MAX_PASSES {
             value.serialize(PieceEncoder { writer: self, name: type_name::<T> })?;
             if self.sorter.is_idle() {
@@ -58,7 +57,7 @@ impl<'a> PieceWriter<'a> {
                 return Ok(());
             }
         }
-        Err(Error::SerdeSerCustom)
+        Err(ser::Error::custom("the value changes between passes"))
     }
 }
 
@@ -75,13 +74,13 @@ impl<'a, 'w> PieceEncoder<'a, 'w> {
         ValueEncoder { out: self.writer.out.buffer(), format: self.writer.format, name: self.name }
     }
 
-    fn variant(self, index: u32) -> Result<Self> {
+    fn variant(self, index: u32) -> Encoded<Self> {
         put(self.writer.out.buffer(), self.writer.format, &index).map(|()| self)
     }
 
     /// Begins a sequence or map.
-    fn collection(self, len: Option<usize>, is_map: bool) -> Result<PieceCompound<'a, 'w>> {
-        let len = len.ok_or(Error::SerializeSeqLengthUnknown)?;
+    fn collection(self, len: Option<usize>, is_map: bool) -> Encoded<PieceCompound<'a, 'w>> {
+        let len = len.ok_or(PostcardError::SeqLengthUnknown)?;
         if self.writer.format == EncodingForm::Plain {
             varint::put(self.writer.out.buffer(), len as u64);
         }
@@ -97,7 +96,7 @@ impl<'a, 'w> PieceEncoder<'a, 'w> {
     }
 
     /// Begins a compound value whose parts stay in order.
-    fn compound(self, len: usize) -> Result<PieceCompound<'a, 'w>> {
+    fn compound(self, len: usize) -> Encoded<PieceCompound<'a, 'w>> {
         if self.writer.format == EncodingForm::Digest {
             self.writer.out.buffer().put_u64_le(len as u64);
         }
@@ -107,7 +106,7 @@ impl<'a, 'w> PieceEncoder<'a, 'w> {
 
 macro_rules! whole {
     ($($name:ident($($argument:ident: $type:ty),*)),* $(,)?) => {$(
-        fn $name(self, $($argument: $type),*) -> Result<()> {
+        fn $name(self, $($argument: $type),*) -> Encoded<()> {
             self.whole().$name($($argument),*)
         }
     )*};
@@ -115,7 +114,7 @@ macro_rules! whole {
 
 impl<'a, 'w> Serializer for PieceEncoder<'a, 'w> {
     type Ok = ();
-    type Error = Error;
+    type Error = PostcardError;
     type SerializeSeq = PieceCompound<'a, 'w>;
     type SerializeTuple = PieceCompound<'a, 'w>;
     type SerializeTupleStruct = PieceCompound<'a, 'w>;
@@ -135,11 +134,11 @@ impl<'a, 'w> Serializer for PieceEncoder<'a, 'w> {
         serialize_unit_variant(name: &'static str, index: u32, variant: &'static str),
     }
 
-    fn collect_str<T: Display + ?Sized>(self, value: &T) -> Result<()> {
+    fn collect_str<T: Display + ?Sized>(self, value: &T) -> Encoded<()> {
         self.whole().collect_str(value)
     }
 
-    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Result<()> {
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Encoded<()> {
         self.writer.out.buffer().put_u8(1);
         self.writer.put(value)
     }
@@ -148,7 +147,7 @@ impl<'a, 'w> Serializer for PieceEncoder<'a, 'w> {
         self,
         _: &'static str,
         value: &T,
-    ) -> Result<()> {
+    ) -> Encoded<()> {
         self.writer.put(value)
     }
 
@@ -158,15 +157,15 @@ impl<'a, 'w> Serializer for PieceEncoder<'a, 'w> {
         index: u32,
         _: &'static str,
         value: &T,
-    ) -> Result<()> {
+    ) -> Encoded<()> {
         self.variant(index)?.writer.put(value)
     }
 
-    fn serialize_seq(self, len: Option<usize>) -> Result<PieceCompound<'a, 'w>> {
+    fn serialize_seq(self, len: Option<usize>) -> Encoded<PieceCompound<'a, 'w>> {
         self.collection(len, false)
     }
 
-    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, elements: I) -> Result<()> {
+    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, elements: I) -> Encoded<()> {
         if type_name::<I::Item>() == "&u8" {
             return self.whole().collect_seq(elements);
         }
@@ -178,11 +177,11 @@ impl<'a, 'w> Serializer for PieceEncoder<'a, 'w> {
         sequence.finish()
     }
 
-    fn serialize_tuple(self, len: usize) -> Result<PieceCompound<'a, 'w>> {
+    fn serialize_tuple(self, len: usize) -> Encoded<PieceCompound<'a, 'w>> {
         self.compound(len)
     }
 
-    fn serialize_tuple_struct(self, _: &'static str, len: usize) -> Result<PieceCompound<'a, 'w>> {
+    fn serialize_tuple_struct(self, _: &'static str, len: usize) -> Encoded<PieceCompound<'a, 'w>> {
         self.compound(len)
     }
 
@@ -192,15 +191,15 @@ impl<'a, 'w> Serializer for PieceEncoder<'a, 'w> {
         index: u32,
         _: &'static str,
         len: usize,
-    ) -> Result<PieceCompound<'a, 'w>> {
+    ) -> Encoded<PieceCompound<'a, 'w>> {
         self.variant(index)?.compound(len)
     }
 
-    fn serialize_map(self, len: Option<usize>) -> Result<PieceCompound<'a, 'w>> {
+    fn serialize_map(self, len: Option<usize>) -> Encoded<PieceCompound<'a, 'w>> {
         self.collection(len, true)
     }
 
-    fn serialize_struct(self, _: &'static str, len: usize) -> Result<PieceCompound<'a, 'w>> {
+    fn serialize_struct(self, _: &'static str, len: usize) -> Encoded<PieceCompound<'a, 'w>> {
         self.compound(len)
     }
 
@@ -210,7 +209,7 @@ impl<'a, 'w> Serializer for PieceEncoder<'a, 'w> {
         index: u32,
         _: &'static str,
         len: usize,
-    ) -> Result<PieceCompound<'a, 'w>> {
+    ) -> Encoded<PieceCompound<'a, 'w>> {
         self.variant(index)?.compound(len)
     }
 
@@ -229,7 +228,7 @@ struct PieceCompound<'a, 'w> {
 }
 
 impl PieceCompound<'_, '_> {
-    fn part<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
+    fn part<T: Serialize + ?Sized>(&mut self, value: &T) -> Encoded<()> {
         self.count += 1;
         if !self.is_sorted {
             return self.writer.put(value);
@@ -237,9 +236,9 @@ impl PieceCompound<'_, '_> {
         self.writer.sorter.add_key(self.count - 1, &|out| put(out, EncodingForm::Digest, value))
     }
 
-    fn finish(self) -> Result<()> {
+    fn finish(self) -> Encoded<()> {
         if self.writer.format == EncodingForm::Digest && self.count != self.declared {
-            return Err(Error::SerializeSeqLengthUnknown);
+            return Err(PostcardError::SeqLengthUnknown);
         }
         if self.is_sorted { self.writer.sorter.end_pass(self.writer.out) } else { Ok(()) }
     }
@@ -249,13 +248,13 @@ macro_rules! of_parts {
     ($($kind:ident: $name:ident($($key:ty)?)),* $(,)?) => {$(
         impl ser::$kind for PieceCompound<'_, '_> {
             type Ok = ();
-            type Error = Error;
+            type Error = PostcardError;
 
-            fn $name<T: Serialize + ?Sized>(&mut self, $(_: $key,)? value: &T) -> Result<()> {
+            fn $name<T: Serialize + ?Sized>(&mut self, $(_: $key,)? value: &T) -> Encoded<()> {
                 self.part(value)
             }
 
-            fn end(self) -> Result<()> {
+            fn end(self) -> Encoded<()> {
                 self.finish()
             }
         }
@@ -274,20 +273,20 @@ of_parts! {
 /// A part is a key with its value.
 impl ser::SerializeMap for PieceCompound<'_, '_> {
     type Ok = ();
-    type Error = Error;
+    type Error = PostcardError;
 
-    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Result<()> {
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Encoded<()> {
         self.part(key)
     }
 
-    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Result<()> {
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Encoded<()> {
         if !self.is_sorted {
             return self.writer.put(value);
         }
         self.writer.sorter.add_value(&|out| put(out, EncodingForm::Digest, value))
     }
 
-    fn end(self) -> Result<()> {
+    fn end(self) -> Encoded<()> {
         self.finish()
     }
 }
@@ -335,7 +334,7 @@ mod tests {
         })
     }
 
-    fn in_pieces<T: Serialize>(value: &T, format: EncodingForm) -> Result<BytesMut> {
+    fn in_pieces<T: Serialize>(value: &T, format: EncodingForm) -> Encoded<BytesMut> {
         let mut out = BytesMut::new();
         PieceWriter::new(&mut out, format).put(value).map(|()| out)
     }
@@ -365,7 +364,7 @@ mod tests {
     struct Declaring(Option<usize>);
 
     impl Serialize for Declaring {
-        fn serialize<S: Serializer>(&self, out: S) -> std::result::Result<S::Ok, S::Error> {
+        fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
             let mut sequence = out.serialize_seq(self.0)?;
             [1_u8, 2].iter().try_for_each(|number| sequence.serialize_element(number))?;
             sequence.end()

@@ -6,9 +6,8 @@
 use std::collections::VecDeque;
 
 use bytes::BytesMut;
-use postcard::{Error, Result};
 
-use super::sorted_parts;
+use super::{Encoded, sorted_parts};
 use crate::util::state_writer::StateWriter;
 
 /// The size of a range, unless that would take more than [`MAX_RANGES`]. Each pass encodes all keys again.
@@ -17,7 +16,7 @@ const MAX_RANGES: usize = 16;
 /// The size of a large map's sample. No range then has more than about 1.5 times its share.
 const SAMPLED_KEYS: usize = 256;
 
-type Encode<'a> = &'a dyn Fn(&mut BytesMut) -> Result<()>;
+type Encode<'a> = &'a dyn Fn(&mut BytesMut) -> Encoded<()>;
 
 #[derive(Default)]
 pub(super) struct PartSorter {
@@ -67,7 +66,7 @@ impl PartSorter {
     }
 
     /// Adds the key of the entry at this position, or an element of a set.
-    pub(super) fn add_key(&mut self, position: usize, encode: Encode<'_>) -> Result<()> {
+    pub(super) fn add_key(&mut self, position: usize, encode: Encode<'_>) -> Encoded<()> {
         self.is_kept = self.sample.as_ref().is_none_or(|sample| sample.contains(position));
         if !self.is_kept {
             return Ok(());
@@ -87,7 +86,7 @@ impl PartSorter {
         Ok(())
     }
 
-    pub(super) fn add_value(&mut self, encode: Encode<'_>) -> Result<()> {
+    pub(super) fn add_value(&mut self, encode: Encode<'_>) -> Encoded<()> {
         if !self.is_kept {
             return Ok(());
         }
@@ -103,7 +102,7 @@ impl PartSorter {
 
     /// Fails if the ranges do not add up to the sorted map: it has changed between passes, or one of its keys
     /// begins with another.
-    pub(super) fn end_pass(&mut self, out: &mut dyn StateWriter) -> Result<()> {
+    pub(super) fn end_pass(&mut self, out: &mut dyn StateWriter) -> Encoded<()> {
         let parts = sorted_parts(&self.bytes, &self.starts);
         if let Some(KeySample { step, value_bytes }) = self.sample.take() {
             let map_bytes = (self.bytes.len() + value_bytes).saturating_mul(step);
@@ -115,7 +114,7 @@ impl PartSorter {
             self.left = self.left.wrapping_sub(parts.len());
             let is_in_order = parts.first().is_none_or(|first| **first >= *self.previous);
             if !is_in_order || self.ranges.is_empty() && self.left != 0 {
-                return Err(Error::SerdeSerCustom);
+                return Err(serde::ser::Error::custom("the map cannot be sorted in passes"));
             }
 
             if let Some(last) = parts.last().filter(|_| !self.ranges.is_empty()) {

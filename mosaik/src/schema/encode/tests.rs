@@ -237,6 +237,13 @@ struct Ordered {
 }
 
 #[test]
+fn errors_of_both_versions_of_postcard_convert() {
+    let old = postcard_1::Error::SerializeSeqLengthUnknown;
+    assert_eq!(EncodeError::from(old), EncodeError::LengthUnknown);
+    assert_eq!(EncodeError::from(PostcardError::SeqLengthUnknown), EncodeError::LengthUnknown);
+}
+
+#[test]
 fn ordered_values_encode_as_in_postcard() {
     let named = Shape::Named { text: "ä".into(), more: Some(Box::new(Shape::Unit)) };
     let value = Ordered {
@@ -245,8 +252,8 @@ fn ordered_values_encode_as_in_postcard() {
         unit: (),
         address: [127, 0, 0, 1].into(),
     };
-    assert_eq!(canonical(&value), postcard::to_allocvec(&value).unwrap());
-    assert_eq!(schema::encode(&value).unwrap(), postcard::to_allocvec(&value).unwrap());
+    assert_eq!(canonical(&value), postcard::to_vec(&value).unwrap());
+    assert_eq!(schema::encode(&value).unwrap(), postcard::to_vec(&value).unwrap());
 }
 
 #[test]

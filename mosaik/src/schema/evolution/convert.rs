@@ -305,13 +305,13 @@ impl Converter<'_> {
         input: &mut ValueCursor<'_>,
     ) -> Result<(), ConvertError> {
         let start = self.out.len();
-        let mut bounds: SmallVec<[usize; 16]> = smallvec::smallvec![0];
+        let mut bounds: SmallVec<usize, 16> = SmallVec::from([0]);
         for part in parts {
             self.part(part, input)?;
             bounds.push(self.out.len() - start);
         }
 
-        let converted: SmallVec<[u8; 128]> = SmallVec::from_slice(&self.out[start..]);
+        let converted: SmallVec<u8, 128> = SmallVec::from(&self.out[start..]);
         self.out.truncate(start);
         for &part in order {
             self.out.extend_from_slice(&converted[bounds[part]..bounds[part + 1]]);

@@ -109,7 +109,7 @@ impl ConsumerEvents {
     fn count_missed(&self, missed: u64) {
         let sum = |before: u64| Some(before.saturating_add(missed));
         // The closure always gives a value.
-        let _ = self.missed.fetch_update(Ordering::Relaxed, Ordering::Relaxed, sum);
+        let _ = self.missed.try_update(Ordering::Relaxed, Ordering::Relaxed, sum);
     }
 
     pub(super) fn undecodable(&self, producer: PeerId, error: &CodecError) {

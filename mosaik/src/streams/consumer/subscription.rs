@@ -230,6 +230,7 @@ impl Subscription {
         }
     }
 
+    #[expect(clippy::result_large_err, reason = "it is returned once for each attempt")]
     async fn send_request(
         &self,
         link: &Link,

@@ -62,7 +62,7 @@ async fn nothing_is_consumed_from_a_producer_while_it_is_too_far_away() {
     let mut consumer = n[1].streams().consume::<u64>();
     soon(producer.when().subscribed()).await;
     tokio::spawn(async move {
-        for i in 0.. {
+        for i in 0..1_000_000 {
             producer.send(i).await.unwrap();
             sleep(Duration::from_millis(10)).await;
         }

@@ -47,8 +47,9 @@ pub(super) fn resembles_endorsement(name: &str, content: &[u8]) -> bool {
 /// Returns the self-issued certificate in a file, which may hold a whole chain.
 pub(super) fn root(content: &[u8]) -> io::Result<Vec<u8>> {
     let is_root = |der: &Vec<u8>| {
-        Certificate::from_der(der)
-            .is_ok_and(|parsed| parsed.tbs_certificate.issuer == parsed.tbs_certificate.subject)
+        Certificate::from_der(der).is_ok_and(|parsed| {
+            parsed.tbs_certificate().issuer() == parsed.tbs_certificate().subject()
+        })
     };
     objects(content).into_iter().find(is_root).ok_or_else(no_root)
 }

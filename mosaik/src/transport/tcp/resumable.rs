@@ -298,11 +298,13 @@ impl ResumableSocket {
     /// Lets the socket lose all that is written to it, and receive nothing, as behind a firewall.
     #[cfg(test)]
     pub(in crate::transport) fn silence(&self) {
-        use tokio::io::{BufReader, join, simplex, sink};
+        use tokio::io::{BufReader, duplex, join, sink};
 
         let mut state = self.state.lock();
         if let Some(socket) = &mut state.socket {
-            let silent = Box::pin(join(BufReader::new(simplex(1).0), sink()));
+            let (near, far) = duplex(1);
+            std::mem::forget(far);
+            let silent = Box::pin(join(BufReader::new(near), sink()));
             // The peer must not see the connection close.
             std::mem::forget(std::mem::replace(&mut socket.io, silent));
         }

@@ -156,7 +156,7 @@ fn talkative(seed: u8) -> noq::ClientConfig {
     let key = ring::sign::any_eddsa_type(&PrivatePkcs8KeyDer::from(pkcs8)).unwrap();
     let public = CertificateDer::from(key.public_key().unwrap().to_vec());
     let identity = Arc::new(CertifiedKey::new(vec![public], key));
-    let mut tls = rustls::ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+    let mut tls = rustls::ClientConfig::builder_with_provider(::iroh::tls::default_provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap()
         .dangerous()

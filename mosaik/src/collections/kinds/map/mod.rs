@@ -118,7 +118,6 @@ impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {
     }
 
     /// Iterates over a snapshot of the entries, sorted by key.
-    #[must_use]
     pub fn iter_sorted(
         &self,
     ) -> impl DoubleEndedIterator<Item = (K, V)> + ExactSizeIterator + use<K, V, IS_WRITER>

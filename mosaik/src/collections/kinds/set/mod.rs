@@ -98,7 +98,6 @@ impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {
     }
 
     /// Iterates over a snapshot of the values, in ascending order.
-    #[must_use]
     pub fn iter_sorted(
         &self,
     ) -> impl DoubleEndedIterator<Item = T> + ExactSizeIterator + use<T, IS_WRITER>

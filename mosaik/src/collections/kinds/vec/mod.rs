@@ -142,7 +142,6 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
     }
 
     /// Iterates over a snapshot of the elements, in ascending order.
-    #[must_use]
     pub fn iter_sorted(
         &self,
     ) -> impl DoubleEndedIterator<Item = T> + ExactSizeIterator + use<T, IS_WRITER>

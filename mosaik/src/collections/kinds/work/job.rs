@@ -46,6 +46,7 @@ pub struct Job<T: Value> {
     work: WorkGuard,
 }
 
+#[expect(clippy::result_large_err, reason = "the error hands the job back")]
 impl<T: Value> Job<T> {
     pub(super) fn new(
         port: Port<WorkKind<T>>,

@@ -128,7 +128,7 @@ impl DhtRecord {
     ) -> Self {
         let content = RecordBody::of(at, now);
         // It has at most four addresses and a short URL.
-        let body = postcard::to_stdvec(&content).unwrap_or_default();
+        let body = postcard::to_vec(&content).unwrap_or_default();
         let id = key.public();
         let signature = key.sign(&signed_message(slot, &id, &body)).to_bytes();
         Self { id, content, body, signature }

@@ -169,7 +169,7 @@ impl LocalRegistration {
             return Ok(());
         }
 
-        let bytes = postcard::to_stdvec(&entry.to_raw_with_tickets()).map_err(io::Error::other)?;
+        let bytes = postcard::to_vec(&entry.to_raw_with_tickets()).map_err(io::Error::other)?;
         let temporary = format!("{}.tmp", self.me);
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::TRUNC;
         let written = self.open_file(&temporary, flags).and_then(|mut file| {

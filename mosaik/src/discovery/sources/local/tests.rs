@@ -173,7 +173,7 @@ async fn hostile_files_are_neither_followed_nor_believed() {
     let own = fs::read(path(1, "entry")).unwrap();
     fs::write(path(14, "entry"), own).unwrap();
     let foreign = shared(15, "other").local();
-    fs::write(path(15, "entry"), postcard::to_stdvec(&foreign).unwrap()).unwrap();
+    fs::write(path(15, "entry"), postcard::to_vec(&foreign).unwrap()).unwrap();
     // A pipe would block whoever opens it for reading.
     let pipe = path(16, "entry");
     let created = std::process::Command::new("mkfifo").arg(&pipe).status();

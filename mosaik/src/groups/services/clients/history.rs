@@ -23,6 +23,7 @@ pub struct GroupHistory {
 
 impl GroupHistory {
     /// Waits for a member that serves.
+    #[expect(clippy::result_large_err, reason = "it is returned once, when the node ends")]
     pub(crate) async fn of(client: Arc<ClientHandle>) -> Result<Self, GroupFailure> {
         let connection = &client.connection;
         let found = connection.core.tasks().until_cancelled(async {

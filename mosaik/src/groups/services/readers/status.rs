@@ -56,7 +56,7 @@ impl TailStatus {
 
     /// Takes a stale reader offline, and reports an outage that lasts. Cancel safe.
     pub(super) async fn watch(&mut self) -> Infallible {
-        let Some(since) = self.stale_since else { return pending().await };
+        let Some(since) = self.stale_since else { pending::<!>().await };
         let core = self.writer.member();
         let config = core.config();
 
@@ -77,7 +77,7 @@ impl TailStatus {
                 tracing::warn!(group = %config.id.fmt_short(), "{reason}");
                 core.emit(outage.into());
             }
-            let Some(due) = self.outages.due() else { return pending().await };
+            let Some(due) = self.outages.due() else { pending::<!>().await };
             sleep_until(due).await;
         }
     }

@@ -324,9 +324,10 @@ fn next_number(view: &SuccessionView) -> u64 {
 }
 
 fn skips_comparison() -> bool {
-    #[cfg(any(test, feature = "faults"))]
-    if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::SkipsComparison) {
-        return true;
+    cfg_select! {
+        any(test, feature = "faults") => {
+            crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::SkipsComparison)
+        }
+        _ => false,
     }
-    false
 }

@@ -33,10 +33,12 @@ const TCB: [ObjectIdentifier; 5] = [
 
 /// A certificate in its canonical encoding.
 #[derive(Clone, derive_more::Debug)]
-#[debug("Certificate({})", parsed.tbs_certificate.subject)]
+#[debug("Certificate({})", parsed.tbs_certificate().subject())]
 pub(in crate::tickets::tee) struct Certificate {
     der: Vec<u8>,
     parsed: X509Certificate,
+    /// The same for `sev`, which has an older `x509-cert`.
+    sev: SevCertificate,
 }
 
 impl Certificate {
@@ -47,20 +49,22 @@ impl Certificate {
 
         let parsed = X509Certificate::from_der(der).map_err(|_| TeeRefusal::Certificate)?;
         let is_canonical = parsed.to_der().is_ok_and(|again| again == der)
-            && parsed.signature_algorithm == parsed.tbs_certificate.signature
-            && parsed.signature.unused_bits() == 0;
+            && parsed.signature_algorithm() == parsed.tbs_certificate().signature()
+            && parsed.signature().unused_bits() == 0;
         if !is_canonical {
             return Err(TeeRefusal::Certificate);
         }
-        Ok(Self { der: der.to_vec(), parsed })
+
+        let sev = SevCertificate::from_der(der).map_err(|_| TeeRefusal::Certificate)?;
+        Ok(Self { der: der.to_vec(), parsed, sev })
     }
 
     pub(super) fn as_der(&self) -> &[u8] {
         &self.der
     }
 
-    pub(super) fn to_sev(&self) -> SevCertificate {
-        self.parsed.clone().into()
+    pub(super) fn as_sev(&self) -> &SevCertificate {
+        &self.sev
     }
 
     /// Returns the processor's id as reports have it: Turin's 8 bytes are padded. A VLEK has none.
@@ -80,19 +84,20 @@ impl Certificate {
 
     /// Returns the product line of its issuer.
     pub(super) fn product(&self) -> String {
-        product(&self.parsed.tbs_certificate.issuer)
+        product(self.parsed.tbs_certificate().issuer())
     }
 
     pub(in crate::tickets::tee) fn expires_at(&self) -> DateTime<Utc> {
-        date(self.parsed.tbs_certificate.validity.not_after)
+        date(self.parsed.tbs_certificate().validity().not_after)
     }
 
     pub(super) fn is_valid_at(&self, now: DateTime<Utc>) -> bool {
-        (date(self.parsed.tbs_certificate.validity.not_before)..self.expires_at()).contains(&now)
+        (date(self.parsed.tbs_certificate().validity().not_before)..self.expires_at())
+            .contains(&now)
     }
 
     pub(super) fn names_as_issuer(&self, issuer: &Self) -> bool {
-        self.parsed.tbs_certificate.issuer == issuer.parsed.tbs_certificate.subject
+        self.parsed.tbs_certificate().issuer() == issuer.parsed.tbs_certificate().subject()
     }
 
     /// Verifies that `issuer` is an authority and has signed this certificate.
@@ -102,11 +107,11 @@ impl Certificate {
         if !self.names_as_issuer(issuer) || !is_authority {
             return Err(TeeRefusal::Certificate);
         }
-        (&issuer.to_sev(), &self.to_sev()).verify().map_err(|_| TeeRefusal::Signature)
+        (&issuer.sev, &self.sev).verify().map_err(|_| TeeRefusal::Signature)
     }
 
     fn extension(&self, oid: &ObjectIdentifier) -> Option<&[u8]> {
-        let mut extensions = self.parsed.tbs_certificate.extensions.iter().flatten();
+        let mut extensions = self.parsed.tbs_certificate().extensions().into_iter().flatten();
         Some(extensions.find(|extension| extension.extn_id == *oid)?.extn_value.as_bytes())
     }
 }
@@ -144,12 +149,12 @@ impl RevocationList {
     /// Returns true if `issuer` has signed the list. Warns once if the list only claims so.
     pub(in crate::tickets::tee) fn is_signed_by(&self, issuer: &Certificate) -> bool {
         let list = &self.parsed.tbs_cert_list;
-        let issuer = &issuer.parsed.tbs_certificate;
-        if list.issuer != issuer.subject {
+        let issuer = issuer.parsed.tbs_certificate();
+        if list.issuer != *issuer.subject() {
             return false;
         }
 
-        let key = issuer.subject_public_key_info.subject_public_key.raw_bytes();
+        let key = issuer.subject_public_key_info().subject_public_key.raw_bytes();
         let key = UnparsedPublicKey::new(&RSA_PSS_2048_8192_SHA384, key);
         let signature = self.parsed.signature.raw_bytes();
         let is_signed = list.to_der().is_ok_and(|signed| key.verify(&signed, signature).is_ok());
@@ -168,14 +173,14 @@ impl RevocationList {
 
     pub(super) fn revokes(&self, certificate: &Certificate) -> bool {
         let mut revoked = self.parsed.tbs_cert_list.revoked_certificates.iter().flatten();
-        revoked.any(|entry| entry.serial_number == certificate.parsed.tbs_certificate.serial_number)
+        let serial = certificate.parsed.tbs_certificate().serial_number();
+        revoked.any(|entry| entry.serial_number == *serial)
     }
 }
 
 /// Returns `Milan` for the authorities `ARK-Milan`, `SEV-Milan` and `SEV-VLEK-Milan`.
 fn product(authority: &Name) -> String {
-    let mut parts = authority.0.iter().flat_map(|part| part.0.iter());
-    let name = parts.find(|part| part.oid == COMMON_NAME).map(|part| part.value.value());
+    let name = authority.iter().find(|part| part.oid == COMMON_NAME).map(|part| part.value.value());
     let name = String::from_utf8_lossy(name.unwrap_or_default());
     name.rsplit('-').next().unwrap_or_default().to_owned()
 }

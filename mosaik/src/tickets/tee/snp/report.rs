@@ -100,7 +100,7 @@ impl SnpReport {
     }
 
     pub(super) fn is_signed_by(&self, signer: &Certificate) -> bool {
-        (&signer.to_sev(), &self.0).verify().is_ok()
+        (signer.as_sev(), &self.0).verify().is_ok()
     }
 
     /// Looks up the certificate of the signing key, and requests a VCEK that is missing.
@@ -190,7 +190,7 @@ pub(in crate::tickets::tee) fn unpack(packed: &[u8]) -> Option<Vec<u8>> {
 /// A certificate of the table: names of 16 bytes, each with the place and the length of its certificate,
 /// until a name of zeros.
 fn entry(table: &[u8], name: [u8; 16]) -> Option<&[u8]> {
-    let mut entries = table.chunks_exact(24).take_while(|entry| entry[..16] != [0; 16]);
+    let mut entries = table.as_chunks::<24>().0.iter().take_while(|entry| entry[..16] != [0; 16]);
     let entry = entries.find(|entry| entry[..16] == name)?;
     let number = |bytes: &[u8]| usize::try_from(u32::from_le_bytes(bytes.try_into().ok()?)).ok();
     let start = number(&entry[16..20])?;

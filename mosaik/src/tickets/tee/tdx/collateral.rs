@@ -111,7 +111,7 @@ impl Collateral {
         let end = date(&info.next_update)?.min(date(identity["nextUpdate"].as_str()?)?);
 
         let lists = [&self.processor_revocations, &self.root_revocations]
-            .map(|der| CertificateList::from_der(der).ok().map(|list| list.tbs_cert_list));
+            .map(|der| <CertificateList>::from_der(der).ok().map(|list| list.tbs_cert_list));
         let utc = |time: Time| DateTime::<Utc>::from(time.to_system_time());
         let list_ends = lists.iter().filter_map(|list| list.as_ref()?.next_update.map(utc));
 
@@ -202,16 +202,25 @@ fn fmspc(text: &str) -> Option<[u8; 6]> {
 }
 
 fn public_key(certificate: &[u8]) -> Option<Vec<u8>> {
-    let certificate = Certificate::from_der(certificate).ok()?.tbs_certificate;
-    Some(certificate.subject_public_key_info.subject_public_key.raw_bytes().to_vec())
+    let certificate = Certificate::from_der(certificate).ok()?;
+    Some(
+        certificate
+            .tbs_certificate()
+            .subject_public_key_info()
+            .subject_public_key
+            .raw_bytes()
+            .to_vec(),
+    )
 }
 
 /// Verifies the signature of a certificate or of a revocation list.
 fn verify_object(issuer: &[u8], object: &[u8]) -> Option<()> {
     let (signed, signature) = match Certificate::from_der(object) {
-        Ok(certificate) => (certificate.tbs_certificate.to_der(), certificate.signature),
+        Ok(certificate) => {
+            (certificate.tbs_certificate().to_der(), certificate.signature().clone())
+        }
         Err(_) => {
-            let list = CertificateList::from_der(object).ok()?;
+            let list = <CertificateList>::from_der(object).ok()?;
             (list.tbs_cert_list.to_der(), list.signature)
         }
     };

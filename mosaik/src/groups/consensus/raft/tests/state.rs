@@ -126,7 +126,7 @@ impl ReplicatedState for Sums {
 
 impl SnapshotSource for Counter {
     fn encode(self: Box<Self>, out: &mut dyn StateWriter) -> Result<(), StateError> {
-        out.put_divisible(&postcard::to_allocvec(&*self).unwrap());
+        out.put_divisible(&postcard::to_vec(&*self).unwrap());
         Ok(())
     }
 }
