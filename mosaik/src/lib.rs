@@ -95,6 +95,10 @@ pub use imbl;
 pub use iroh;
 pub use iroh::{SecretKey, Signature};
 
+// Only the command uses these, and cargo would warn of them in a build without it.
+#[cfg(feature = "cli")]
+use {clap_complete as _, mimalloc as _};
+
 // Programs write `use mosaik::*` beside other globs, so a new name here can make one of theirs
 // ambiguous. That is why `Producer`, `Consumer` and `Map` are only in their modules.
 pub use api::*;
