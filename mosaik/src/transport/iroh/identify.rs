@@ -26,7 +26,7 @@ use noq::{
 };
 use tokio::time::{Instant, sleep};
 
-use super::IrohIncoming;
+use super::{IrohIncoming, options::crypto_provider};
 use crate::{
     id::{NetworkId, PeerId},
     transport::connection::LaneKind,
@@ -94,7 +94,7 @@ impl IdRequests {
         interval: Option<Duration>,
     ) -> io::Result<PeerId> {
         let reader = Arc::new(CertificateReader::default());
-        let mut tls = rustls::ClientConfig::builder_with_provider(iroh::tls::default_provider())
+        let mut tls = rustls::ClientConfig::builder_with_provider(crypto_provider())
             .with_protocol_versions(&[&rustls::version::TLS13])
             .map_err(io::Error::other)?
             .dangerous()

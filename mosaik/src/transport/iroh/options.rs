@@ -1,11 +1,12 @@
 //! Endpoint options and their translation to iroh's configuration.
 
-use std::{collections::BTreeSet, net::SocketAddr, time::Duration};
+use std::{collections::BTreeSet, net::SocketAddr, sync::Arc, time::Duration};
 
 use iroh::{
     NetReportConfig, RelayMode, SecretKey,
     endpoint::{self, IdleTimeout, PortmapperConfig, QuicTransportConfig, VarInt, presets},
 };
+use noq::rustls::{NamedGroup, crypto::CryptoProvider};
 
 use super::{
     address_server::AddressServer,
@@ -86,8 +87,21 @@ pub(super) fn builder(
     Ok(advertised
         .fold(builder, endpoint::Builder::external_addr)
         .secret_key(options.secret_key.clone())
+        .crypto_provider(crypto_provider())
         .transport_config(quic_config(config, LaneKind::Control))
         .alpns(LaneKind::ALL.iter().map(|lane| lane.alpn().to_vec()).collect()))
+}
+
+/// Returns iroh's provider, without post-quantum key exchanges.
+///
+/// A listener chooses a lane's windows, and recognises a request for its id, by the first packet. So the
+/// TLS hello must fit in it. A post-quantum key does not, and iroh would send one as soon as any crate of
+/// the program has turned on its default features.
+pub(super) fn crypto_provider() -> Arc<CryptoProvider> {
+    let mut provider = Arc::unwrap_or_clone(iroh::tls::default_provider());
+    let classical = [NamedGroup::X25519, NamedGroup::secp256r1, NamedGroup::secp384r1];
+    provider.kx_groups.retain(|group| classical.contains(&group.name()));
+    Arc::new(provider)
 }
 
 fn with_internet(internet: &Internet) -> endpoint::Builder {
@@ -117,7 +131,7 @@ pub(super) fn quic_config(config: &Config, lane: LaneKind) -> QuicTransportConfi
     let idle = IdleTimeout::try_from(config.idle_timeout).ok();
     let keep_alive = config.keep_alive.min(SLOWEST_KEEP_ALIVE);
 
-    // No `ack_frequency_config`: noq 1.4 writes that frame without checking the space, and panics.
+    // No `ack_frequency_config`: noq 1.7 writes that frame without checking the space, and panics.
     QuicTransportConfig::builder()
         .max_concurrent_bidi_streams(VarInt::from_u32(stranger.bi_streams))
         .max_concurrent_uni_streams(VarInt::from_u32(stranger.uni_streams))
