@@ -3,11 +3,12 @@
 use std::{borrow::Cow, fmt, str::FromStr};
 
 use iroh::{
-    RelayUrl, TransportAddr,
+    TransportAddr,
     address_lookup::{AddrFilter, DnsAddressLookup, PkarrPublisher, PkarrResolver},
     endpoint,
 };
 use thiserror::Error;
+use url::Url;
 
 use crate::transport::scope::AddressScope;
 
@@ -41,8 +42,7 @@ pub struct AddressServer(Protocol);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Protocol {
-    // `RelayUrl` is only iroh's URL wrapper; the URL need not be a relay's.
-    Pkarr(RelayUrl),
+    Pkarr(Url),
     /// The domain.
     Dns(String),
 }
@@ -64,12 +64,12 @@ impl AddressServer {
             }
         };
 
-        let publisher = PkarrPublisher::builder(url.clone().into());
+        let publisher = PkarrPublisher::builder(url.clone());
         builder
             .address_lookup(
                 publisher.addr_filter(AddrFilter::new(|addrs| Cow::Owned(published(addrs)))),
             )
-            .address_lookup(PkarrResolver::builder(url.clone().into()))
+            .address_lookup(PkarrResolver::builder(url.clone()))
     }
 }
 
@@ -95,7 +95,7 @@ impl FromStr for AddressServer {
         }
 
         // The id of a node follows as one more segment.
-        let url = text.trim_end_matches('/').parse::<RelayUrl>().ok();
+        let url = text.trim_end_matches('/').parse::<Url>().ok();
         let url = url.filter(|url| matches!(url.scheme(), "http" | "https"));
         url.map(|url| Self(Protocol::Pkarr(url))).ok_or_else(|| AddressServerError(text.to_owned()))
     }
@@ -127,6 +127,7 @@ mod tests {
         let server = |text: &str| text.parse::<AddressServer>().unwrap();
         let url = "https://addresses.example.org/pkarr";
         assert_eq!(server(&format!("{url}/")), server(url));
+        assert_eq!(server(url).to_string(), url);
     }
 
     #[test]
