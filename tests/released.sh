@@ -82,7 +82,8 @@ against_today() {
         -e 's|^blake3 = \(".*"\)|blake3 = { version = \1, features = ["pure"] }|' \
         -e "s|^mosaik = .*|mosaik = { path = \"$root/mosaik\", default-features = false }|" \
         "$folder/Cargo.toml"
-    sed -i "s|\"[./]*mosaik/src/bin/|\"$root/mosaik/src/bin/|" "$tests"
+    sed -i -e "s|\"[./]*mosaik/src/bin/|\"$root/mosaik/src/bin/|" \
+        -e '/^mimalloc/d; /^\[dependencies\]/a mimalloc.workspace = true' "$tests"
     # This flood reaches the quota only on a fast machine. The patch adds to it, and changes no assertion.
     if [ "$1" = 94dcfe2f ]; then patch -s -p1 -d "$folder/$1" <tests/released/gossip-flood.patch; fi
     # This test reads the manifest of the crate, which is today's.
