@@ -8,8 +8,13 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use tokio::runtime::Handle;
+
 use super::folder::StoreFolder;
-use crate::{system::disk::DiskFile, util::sync::Mutex};
+use crate::{
+    system::{disk::DiskFile, tasks::Tasks},
+    util::sync::Mutex,
+};
 
 pub(super) type SharedFiles = Arc<Mutex<BTreeMap<PathBuf, Weak<SharedFile>>>>;
 
@@ -47,6 +52,17 @@ impl SharedFile {
     }
 }
 
+/// The kernel frees a deleted file when it is closed, which is slow for a large one.
+impl Drop for SharedFile {
+    fn drop(&mut self) {
+        if let Some(deleted @ DiskFile::Real(_)) = self.location.lock().1.take()
+            && Handle::try_current().is_ok()
+        {
+            Tasks::new().drop_elsewhere(deleted);
+        }
+    }
+}
+
 impl StoreFolder {
     pub(super) fn share(&self, path: &Path) -> Arc<SharedFile> {
         let mut shared = self.shared.lock();
@@ -61,11 +77,15 @@ impl StoreFolder {
 
     /// Deletes a file, which its readers keep. It blocks.
     pub(super) fn remove(&self, path: &Path) -> io::Result<()> {
-        let shared = self.shared.lock().remove(path);
-        if let Some(file) = shared.as_ref().and_then(Weak::upgrade) {
-            // If this fails, they find the file missing, and their members make new snapshots.
-            file.location.lock().1 = self.disk.open(path).ok();
+        // The entry stays until the file is open, or a second caller would delete it before.
+        let shared = self.shared.lock().get(path).and_then(Weak::upgrade);
+        if let Some(file) = &shared
+            && let (_, deleted @ None) = &mut *file.location.lock()
+        {
+            *deleted = Some(self.disk.open(path)?);
         }
+
+        self.shared.lock().remove(path);
         self.disk.remove(path)
     }
 }
