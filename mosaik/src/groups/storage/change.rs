@@ -261,6 +261,11 @@ impl MemberSlot {
         self.entry_bytes + self.member.history.size()
     }
 
+    /// Returns false if a read has found that the member cannot be rewritten.
+    pub(super) fn is_readable(&self) -> bool {
+        !self.member.entries.iter().any(|entry| entry.content.is_lost())
+    }
+
     /// Returns the snapshot that is no longer needed, if there is one.
     fn apply(&mut self, change: StoredChange) -> Option<StoredSnapshot> {
         let Self { member, entry_bytes, .. } = self;

@@ -61,6 +61,11 @@ impl EntryContent {
         }))
     }
 
+    /// Returns true if its only copy is known to be damaged.
+    pub(super) fn is_lost(&self) -> bool {
+        matches!(self, Self::Evictable(content) if content.is_damaged() && content.cached().is_none())
+    }
+
     pub(crate) fn len(&self) -> usize {
         match self {
             Self::Kept(bytes) => bytes.len(),

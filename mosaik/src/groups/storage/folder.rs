@@ -3,7 +3,7 @@
 use std::{
     io,
     path::{Path, PathBuf},
-    sync::Arc,
+    sync::{Arc, atomic::AtomicBool},
 };
 
 use bytes::Bytes;
@@ -27,6 +27,8 @@ pub(crate) struct StoreFolder {
     pub(super) shared: SharedFiles,
     /// Signals each read that has found damage while the node runs.
     pub(super) damage: watch::Sender<()>,
+    /// Set when such damage is first found in a batch of the log, until the writer has taken note.
+    pub(super) has_log_damage: Arc<AtomicBool>,
 }
 
 impl StoreFolder {
@@ -37,6 +39,7 @@ impl StoreFolder {
             encryption: Arc::new(encryption),
             shared: SharedFiles::default(),
             damage: watch::Sender::default(),
+            has_log_damage: Arc::default(),
         }
     }
 

@@ -12,7 +12,7 @@ use std::{
 use blake3::hazmat::{ChainingValue, HasherExt};
 use bytes::Bytes;
 
-use super::{folder::is_absent, shared_file::SharedFile};
+use super::{folder::is_absent, shared_file::SharedFile, wal::SEGMENT};
 use crate::{
     groups::types::error::storage::StorageError,
     system::{
@@ -80,6 +80,8 @@ impl FileRegion {
             if !self.is_damaged.swap(true, Relaxed) {
                 tracing::error!(path = %path.display(), reason, "a file was damaged while its node ran; check or replace that disk. \
                     The member replaces the file with a new snapshot, or else rejoins its group");
+                let is_of_log = path.extension().is_some_and(|extension| extension == SEGMENT);
+                self.file.folder.has_log_damage.fetch_or(is_of_log, Relaxed);
             }
             self.file.folder.damage.send_replace(());
         })

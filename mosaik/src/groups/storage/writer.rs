@@ -2,7 +2,11 @@
 //!
 //! [`Disk::run`]: crate::system::disk::Disk::run
 
-use std::{mem, path::PathBuf, sync::Arc};
+use std::{
+    mem,
+    path::PathBuf,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 use super::{
     change::{GroupChange, MemberSlot, StoredChange, StoredMembers, encode_batch, size_of_all},
@@ -39,6 +43,10 @@ pub(super) struct DiskWriter {
     garbage: Vec<PathBuf>,
     /// After a rewrite has failed, the size of the log at which the next is tried.
     retry_at: u64,
+    /// The position before which the log has damage, or 0.
+    damage_end: u64,
+    /// The size of the log at which the next warning of a member that holds it back is due.
+    warn_at: u64,
 }
 
 impl DiskWriter {
@@ -77,7 +85,17 @@ impl DiskWriter {
 
         let members = Arc::new(Mutex::new(members));
         let cache = ContentCache::new(CACHED_SEGMENTS * wal.segment_bytes() as usize);
-        Ok(Self { wal, cache, folder, members, leftovers, garbage: Vec::new(), retry_at: 0 })
+        Ok(Self {
+            wal,
+            cache,
+            folder,
+            members,
+            leftovers,
+            garbage: Vec::new(),
+            retry_at: 0,
+            damage_end: 0,
+            warn_at: 0,
+        })
     }
 
     /// Stores all changes with one fsync and empties the list, or stores none.
@@ -101,25 +119,53 @@ impl DiskWriter {
     }
 
     /// Purges the segments that no member needs. While more than half of the log is obsolete, first
-    /// rewrites members that begin in the oldest segment. A failure only delays the purge.
+    /// rewrites members that begin in the oldest segment. After damage it rewrites all, since the next start
+    /// would set all groups aside for a damaged segment. A failure only delays the purge.
     pub(super) async fn compact(&mut self, monitor: &DiskMonitor) {
-        let Some(oldest_end) = self.wal.oldest_end() else { return };
+        if self.folder.has_log_damage.swap(false, Relaxed) {
+            self.damage_end = self.wal.seal();
+        }
+        if self.wal.oldest_end().is_none() && self.damage_end == 0 {
+            return;
+        }
+
         let live: u64 = self.members.lock().0.values().map(MemberSlot::size).sum();
-        let is_due = self.wal.size() >= self.retry_at.max(2 * (live + self.wal.segment_bytes()));
-        let mut rewrites = if is_due { self.rewrites(oldest_end) } else { Vec::new() };
+        let is_large = self.wal.size() >= 2 * (live + self.wal.segment_bytes());
+        let end = self.wal.oldest_end().filter(|_| is_large).unwrap_or(0).max(self.damage_end);
+        let is_due = end > 0 && self.wal.size() >= self.retry_at;
+        let mut rewrites =
+            if is_due { self.rewrites(end, MemberSlot::is_readable) } else { Vec::new() };
         if !rewrites.is_empty() {
             let _load = monitor.count(size_of_all(&rewrites));
-            let rewritten = self.commit(&mut rewrites).await;
-            self.retry_at = match rewritten {
-                Ok(()) => 0,
+            self.retry_at = match self.commit(&mut rewrites).await {
+                // The next attempt leaves the damaged member out.
+                Ok(()) | Err(StorageError::Damaged { .. }) => 0,
                 Err(_) => self.wal.size() + self.wal.segment_bytes(),
             };
+        } else if is_due && is_large {
+            self.warn_of_damaged_member();
         }
 
         let needed = self.members.lock().0.values().map(|slot| slot.base).min();
+        if needed.is_none_or(|needed| needed >= self.damage_end) {
+            self.damage_end = 0;
+        }
         match self.wal.purge(needed.unwrap_or(u64::MAX)).await {
             Ok(segments) => self.garbage.extend(segments),
             Err(error) => tracing::debug!(%error, "cannot purge the write-ahead log"),
+        }
+    }
+
+    /// A running member replaces its damaged entries, but one that is not opened keeps them.
+    fn warn_of_damaged_member(&mut self) {
+        if self.wal.size() < self.warn_at {
+            return;
+        }
+        self.warn_at = self.wal.size() + self.wal.segment_bytes();
+
+        for (group, _) in self.members.lock().0.iter().filter(|(_, slot)| !slot.is_readable()) {
+            tracing::warn!(group = %group.fmt_short(), "the node's log keeps growing, because entries of this group are damaged; \
+                open the group, or restart the node, which then rejoins all its groups");
         }
     }
 
@@ -131,7 +177,7 @@ impl DiskWriter {
         monitor: &DiskMonitor,
     ) -> Result<Option<u64>, StorageError> {
         let position = position.unwrap_or_else(|| self.wal.seal());
-        let mut rewrites = self.rewrites(position);
+        let mut rewrites = self.rewrites(position, |_| true);
         let is_last = rewrites.is_empty();
         // A purge needs a later segment that is open, even if no member is left.
         rewrites.push((GroupId::zero(), StoredChange::Remove));
@@ -147,14 +193,14 @@ impl DiskWriter {
     }
 
     /// Returns about a segment's worth of members, since all groups wait while they are written.
-    fn rewrites(&self, oldest_end: u64) -> Vec<GroupChange> {
+    fn rewrites(&self, end: u64, is_wanted: fn(&MemberSlot) -> bool) -> Vec<GroupChange> {
         let members = self.members.lock();
         let segment_bytes = self.wal.segment_bytes();
 
         let mut rewrites = Vec::new();
         let mut bytes = 0;
         for (group, slot) in &members.0 {
-            if slot.base < oldest_end && bytes < segment_bytes {
+            if slot.base < end && bytes < segment_bytes && is_wanted(slot) {
                 bytes += slot.size();
                 rewrites.push((*group, StoredChange::Member(Box::new(slot.member.clone()))));
             }

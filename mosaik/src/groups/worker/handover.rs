@@ -27,7 +27,7 @@ use crate::{
         replica::{
             format::{DeclaredFormats, Format},
             replay::{Handover, HandoverTerms, HistorySummary, ReplayBatch},
-            state::{FrozenReplica, retained::RetainedLog},
+            state::{FrozenReplica, RestoreError, retained::RetainedLog},
         },
         types::{
             ids::{IncarnationId, MemberId},
@@ -303,9 +303,12 @@ impl RetainedState {
             Ok(state) => Some(Arc::new(state)),
             Err(error) => {
                 let group = core.config().group_id().fmt_short();
-                tracing::error!(%group, %error, "the member cannot read its own log; \
-                    fix the state machine's `snapshot` and `restore`. A member on disk keeps its \
-                    files");
+                let cure = match error {
+                    RestoreError::Storage(_) => "check the disk, and restart the node",
+                    _ => "fix the state machine's `snapshot` and `restore`",
+                };
+                tracing::error!(%group, %error, "the member cannot read its own log; {cure}. \
+                    A member on disk keeps its files");
                 None
             }
         }

@@ -4,7 +4,10 @@ use std::convert::Infallible;
 
 use super::*;
 use crate::{
-    groups::storage::{ContentReader, EntryContent, Spool, SpoolPurpose, StoredEntry, is_damaged},
+    groups::{
+        storage::{ContentReader, EntryContent, Spool, SpoolPurpose, StoredEntry, is_damaged},
+        tests::logged::LogLines,
+    },
     system::encryption::PART_BYTES,
 };
 
@@ -172,4 +175,68 @@ fn entry_that_changes_after_its_write_is_not_read() {
     let read = |index: usize| ContentReader::default().read(&entries[index].content);
     assert_eq!(read(0), Err(StorageError::damaged(&segment, "its checksum is wrong")));
     assert!(read(1).is_ok());
+}
+
+const OTHER: GroupId = GroupId::from_bytes([1; 32]);
+
+/// Returns the store of [`filled`] with a second member, after a restart and damage to the first segment.
+fn damaged_store() -> (TempDir, DiskWriter) {
+    let (folder, mut writer) = filled();
+    commit(&mut writer, OTHER, StoredChange::Member(Box::new(new_member())));
+    (0..10).for_each(|index| commit(&mut writer, OTHER, append(index, 1000)));
+    let writer = open(folder.path());
+
+    let first = files(folder.path()).remove(0);
+    let mut bytes = fs::read(&first).unwrap();
+    bytes[1500..2500].iter_mut().for_each(|byte| *byte = !*byte);
+    fs::write(first, bytes).unwrap();
+    (folder, writer)
+}
+
+fn snapshot_at(index: u64) -> StoredChange {
+    let (usage, meta) = (Default::default(), Bytes::new());
+    StoredChange::Snapshot(StoredSnapshot { usage, file: index, index, hash: [0; 32], meta })
+}
+
+#[test]
+fn damaged_segment_is_gone_once_its_entries_are_replaced() {
+    let (folder, mut writer) = damaged_store();
+    let entries = writer.members.lock().0[&GroupId::zero()].member.entries.clone();
+    assert!(entries.iter().any(|entry| ContentReader::default().read(&entry.content).is_err()));
+
+    commit(&mut writer, GroupId::zero(), snapshot_at(9));
+    let reopened = members(&open(folder.path()).members.lock());
+    assert_eq!(Vec::from_iter(reopened.values().map(|member| member.entries.len())), [0, 10]);
+}
+
+#[test]
+fn damaged_member_that_holds_the_log_back_is_named_and_kept() {
+    let (lines, _keeping) = LogLines::keep();
+    let (folder, mut writer) = damaged_store();
+    for index in 10..60 {
+        commit(&mut writer, OTHER, append(index, 1000));
+        commit(&mut writer, OTHER, snapshot_at(index));
+    }
+    assert!(lines.count("entries of this group are damaged") > 0);
+    assert_eq!(last_index(&writer), Some(9));
+
+    commit(&mut writer, GroupId::zero(), snapshot_at(9));
+    // Each commit takes one step of the compaction, and each member needs one.
+    commit(&mut writer, OTHER, append(60, 1000));
+    assert!(files(folder.path()).len() < 6);
+    assert_eq!(open(folder.path()).members.lock().0.len(), 2);
+}
+
+#[cfg(unix)]
+#[test]
+fn file_that_cannot_be_opened_for_its_readers_is_not_deleted() {
+    let directory = tempdir().unwrap();
+    let folder = StoreFolder::new(Disk::RealWithoutLinks, directory.path(), Encryption::default());
+    let path = folder.file(1, "tmp");
+    std::os::unix::fs::symlink(directory.path(), &path).unwrap();
+
+    let reader = folder.share(&path);
+    assert!(folder.remove(&path).is_err() && path.exists());
+    drop(reader);
+    assert!(folder.remove(&path).is_ok() && !path.exists());
 }
