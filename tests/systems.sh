@@ -9,7 +9,7 @@ SYSTEMS=(aarch64-apple-darwin x86_64-pc-windows-msvc)
 rustup --quiet target add "${SYSTEMS[@]}"
 mkdir -p "$tools"
 
-# Nothing is linked, so the C parts of ring and blake3 need only leave an archive.
+# Nothing is linked, so the C parts of ring, blake3 and mimalloc need only leave an archive.
 cat >"$tools/archiver" <<'END'
 #!/bin/sh
 for argument; do case $argument in *.a) : >"${argument#-out:}" ;; esac; done
@@ -18,7 +18,7 @@ chmod +x "$tools/archiver"
 
 options=()
 for system in "${SYSTEMS[@]}"; do
-    export "CC_${system//-/_}=true" "AR_${system//-/_}=$tools/archiver"
+    export "CC_${system//-/_}=true" "CXX_${system//-/_}=true" "AR_${system//-/_}=$tools/archiver"
     options+=(--target "$system")
 done
 cargo check --locked --workspace --exclude mosaik-campaigns --exclude 'mosaik-ui-*' \
