@@ -171,7 +171,9 @@ async fn lost_node_is_removed_and_a_lost_quorum_is_recovered() {
     let strict = || CollectionConfig::default().with_quorum(Quorum::Strict(3));
     let maps: Vec<_> =
         nodes.iter().map(|it| Map::<u8, u8>::new_with_config(it, "notes", strict())).collect();
-    for node in &nodes {
+    // After a slow start a node is ready before it has opened the map, and stays so.
+    for (node, map) in nodes.iter().zip(&maps) {
+        within(secs(30), "the founding", map.when().online()).await;
         within(secs(30), "readiness", node.readiness().wait()).await.unwrap();
     }
     maps[0].insert(1, 1).await.unwrap();
@@ -217,10 +219,13 @@ async fn lost_node_is_removed_and_a_lost_quorum_is_recovered() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn group_without_commands_is_recovered_at_its_voter_beside_replacements() {
     let (name, directory) = (unique_name(), tempfile::tempdir().unwrap());
-    let mut nodes = Vec::new();
+    // After a slow start a node would be ready before it has opened the map, and stay so.
+    let (mut nodes, mut holds) = (Vec::new(), std::collections::BTreeMap::new());
     for number in 0..7 {
         let node = lone(&name).data_dir(directory.path().join(number.to_string()));
-        nodes.push(node.with_storage(Storage::Disk).build().await.unwrap());
+        let node = node.with_storage(Storage::Disk).build().await.unwrap();
+        holds.insert(node.local().id(), node.readiness().hold("the map is not open"));
+        nodes.push(node);
     }
     discover_all(&nodes).await;
     // Of members that are equal, the command would take the last.
@@ -229,6 +234,7 @@ async fn group_without_commands_is_recovered_at_its_voter_beside_replacements() 
     let open = |node: &Network, config| Map::<u8, u8>::new_with_config(node, "notes", config);
     let maps = Vec::from_iter(nodes[..3].iter().map(|node| open(node, strict())));
     for node in &nodes[..3] {
+        holds.remove(&node.local().id());
         within(secs(30), "readiness", node.readiness().wait()).await.unwrap();
     }
 

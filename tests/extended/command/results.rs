@@ -97,6 +97,9 @@ async fn differing_member_of_another_build_is_only_a_warning() {
 async fn nondeterministic_command_is_a_problem() {
     let nodes = start(&short_name(), ["v1"; 3], None).await;
     let members: Vec<_> = nodes.iter().map(|node| Lottery::join(node, key())).collect();
+    for member in &members {
+        within(secs(30), "the founding", member.when().online()).await;
+    }
     all_ready(&nodes).await;
     let reports = || members.iter().map(|it| it.results_report());
     members[0].draw().await.unwrap();
@@ -115,6 +118,9 @@ async fn closed_group_opens_when_its_results_are_accepted() {
     let [live, crashed] = ["live", "crashed"].map(|it| directory.path().join(it));
     let nodes = start(&name, ["v1"; 3], Some(&live)).await;
     let before: Vec<_> = nodes.iter().map(|node| old::Till::join(node, key())).collect();
+    for member in &before {
+        within(secs(30), "the founding", member.when().online()).await;
+    }
     all_ready(&nodes).await;
     before[0].add(5).await.unwrap();
     assert_no_divergence(&nodes).await;

@@ -34,9 +34,12 @@ async fn command_shows_roles_and_guards_their_last_nodes() {
     let mut nodes = start(&name, &roles).await;
     let _client = Chain::client(&nodes[0], key());
     let _caller = check::caller(&nodes[0]);
-    let _members = [1, 2, 3].map(|at| Chain::join(&nodes[at], key()));
+    let members = [1, 2, 3].map(|at| Chain::join(&nodes[at], key()));
     let _reader = Chain::reader(&nodes[4], key());
     let _handlers = [5, 6].map(|at| check::serve(&nodes[at]).unwrap());
+    for member in &members {
+        within(secs(30), "the founding", member.when().online()).await;
+    }
     for node in &nodes {
         within(secs(30), "readiness", node.readiness().wait()).await.unwrap();
     }

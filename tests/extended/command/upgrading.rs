@@ -73,6 +73,8 @@ async fn group_is_shown_and_switched_by_hand() {
     within(secs(30), "the group", ada.when().online()).await;
     let ben = new::Till::join(&nodes[1], key());
     let notes = Map::<u8, u8>::new(&nodes[2], "notes");
+    within(secs(30), "the second member", ben.when().online()).await;
+    within(secs(30), "the map", notes.when().online()).await;
     for node in &nodes {
         within(secs(30), "readiness", node.readiness().wait()).await.unwrap();
     }
