@@ -92,7 +92,8 @@ struct Args {
 async fn main() -> Result<()> {
     let args = Args::parse();
     // hiqlite brings a second provider, and rustls does not choose between two.
-    let _ = std::sync::Arc::unwrap_or_clone(mosaik::iroh::tls::default_provider()).install_default();
+    let provider = ::mosaik::iroh::tls::default_provider();
+    let _ = std::sync::Arc::unwrap_or_clone(provider).install_default();
     let mut terminate = signal(SignalKind::terminate())?;
 
     // In a task, so that the workers offer the load and not this thread.
