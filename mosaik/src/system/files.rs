@@ -36,6 +36,12 @@ mod system {
     pub(crate) fn sync_dir(path: &Path) -> io::Result<()> {
         File::open(path)?.sync_all()
     }
+
+    /// Returns the bytes that this user may still write to the file system of `path`, if that says so.
+    pub(crate) fn free_bytes(path: &Path) -> Option<u64> {
+        let volume = rustix::fs::statvfs(path).ok().filter(|volume| volume.f_blocks > 0)?;
+        Some(volume.f_bavail.saturating_mul(volume.f_frsize))
+    }
 }
 
 #[cfg(not(unix))]
@@ -57,9 +63,13 @@ mod system {
     pub(crate) fn sync_dir(_: &Path) -> io::Result<()> {
         Ok(())
     }
+
+    pub(crate) fn free_bytes(_: &Path) -> Option<u64> {
+        None
+    }
 }
 
-pub(crate) use system::{follow_no_link, is_without, options, sync_dir};
+pub(crate) use system::{follow_no_link, free_bytes, is_without, options, sync_dir};
 
 /// Makes a directory, and those above it that are missing.
 pub(crate) fn create_dir(path: &Path) -> io::Result<()> {

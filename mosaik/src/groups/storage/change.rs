@@ -187,6 +187,11 @@ impl StoredChange {
 
 pub(super) type GroupChange = (GroupId, StoredChange);
 
+/// Returns a change without effect, since no group has that id.
+pub(super) fn empty_change() -> GroupChange {
+    (GroupId::zero(), StoredChange::Remove)
+}
+
 /// Returns about the encoded size of the changes' entries.
 pub(super) fn size_of_all(changes: &[GroupChange]) -> u64 {
     changes.iter().map(|(_, change)| change.size()).sum()

@@ -3,6 +3,7 @@
 use std::{
     any::Any,
     collections::{BTreeMap, BTreeSet},
+    future::ready,
     path::PathBuf,
     sync::{Arc, Weak},
     time::Duration,
@@ -14,7 +15,7 @@ use tokio::{
 };
 
 use super::{
-    change::{GroupChange, size_of_all},
+    change::{GroupChange, empty_change, size_of_all},
     folder::{StoreFolder, is_absent},
     monitor::DiskMonitor,
     writer::DiskWriter,
@@ -41,6 +42,8 @@ pub(super) struct GroupCommit {
     writer: DiskWriter,
     changes: Vec<GroupChange>,
     callbacks: Vec<OnDurable>,
+    /// True while the log has damage that further steps of its compaction remove.
+    is_repairing: bool,
     monitor: DiskMonitor,
     garbage: Arc<Garbage>,
     /// The lock of the data directory, which a write holds until it has ended.
@@ -54,7 +57,15 @@ impl GroupCommit {
         garbage: Arc<Garbage>,
         lock: Arc<dyn Any + Send + Sync>,
     ) -> Self {
-        Self { writer, changes: Vec::new(), callbacks: Vec::new(), monitor, garbage, _lock: lock }
+        Self {
+            writer,
+            changes: Vec::new(),
+            callbacks: Vec::new(),
+            is_repairing: false,
+            monitor,
+            garbage,
+            _lock: lock,
+        }
     }
 
     pub(super) async fn run(
@@ -74,6 +85,11 @@ impl GroupCommit {
                     _ => steps.try_recv().ok(),
                 },
                 Some(step) = steps.recv() => Some(step),
+                // Each commit takes a step, and an idle node would have none.
+                () = ready(()), if self.is_repairing => {
+                    self.changes.push(empty_change());
+                    None
+                }
             };
 
             for (changes, callback) in submissions.drain(..) {
@@ -123,7 +139,7 @@ impl GroupCommit {
         self.monitor.set_error(committed.err());
         if self.changes.is_empty() {
             self.acknowledge();
-            self.writer.compact(&self.monitor).await;
+            self.is_repairing = self.writer.compact(&self.monitor).await;
         }
     }
 
@@ -143,6 +159,8 @@ impl GroupCommit {
 #[derive(Debug, Default)]
 pub(super) struct Garbage {
     files: Mutex<BTreeSet<PathBuf>>,
+    /// Those whose deletion has failed.
+    stuck: Mutex<BTreeSet<PathBuf>>,
     /// The snapshots that this process has written. A member that stops may never name its last one.
     snapshots: Mutex<BTreeMap<PathBuf, Weak<()>>>,
 }
@@ -172,22 +190,37 @@ impl Garbage {
 
     /// Returns the last error. It blocks.
     pub(super) fn delete(&self, folder: &StoreFolder) -> Result<(), StorageError> {
-        let files = Vec::from_iter(self.files.lock().clone());
+        let files = self.files.lock().clone();
         self.delete_files(folder, files)
     }
 
-    fn delete_files(&self, folder: &StoreFolder, files: Vec<PathBuf>) -> Result<(), StorageError> {
+    /// Logs the first failure of each file.
+    fn delete_files(
+        &self,
+        folder: &StoreFolder,
+        files: BTreeSet<PathBuf>,
+    ) -> Result<(), StorageError> {
         let mut outcome = Ok(());
         for file in files {
             match folder.remove(&file) {
-                Err(error) if !is_absent(&error) => outcome = Err(StorageError::io(&file)(error)),
-                _ => _ = self.files.lock().remove(&file),
+                Err(error) if !is_absent(&error) => {
+                    let error = StorageError::io(&file)(error);
+                    if self.stuck.lock().insert(file) {
+                        tracing::warn!(%error, "a file that is no longer needed cannot be deleted, and keeps its space; \
+                            check the disk and the folder's permissions. Each later deletion tries it again");
+                    }
+                    outcome = Err(error);
+                }
+                _ => {
+                    self.files.lock().remove(&file);
+                    self.stuck.lock().remove(&file);
+                }
             }
         }
         outcome
     }
 
-    /// Deletes files in the background, since that is slow for large ones.
+    /// Deletes files in the background, since that is slow for large ones. The stuck ones go with them.
     pub(super) fn delete_later(
         self: &Arc<Self>,
         folder: &StoreFolder,
@@ -198,6 +231,8 @@ impl Garbage {
             return;
         }
         self.add(files.clone());
+        let mut files = BTreeSet::from_iter(files);
+        files.extend(self.stuck.lock().iter().cloned());
 
         let garbage = self.clone();
         let runner = folder.disk.clone();

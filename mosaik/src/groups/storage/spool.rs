@@ -1,6 +1,6 @@
 //! Collects a snapshot while it is encoded or received. A long one goes into a file, part by part.
 
-use std::{path::PathBuf, sync::Arc, time::Duration};
+use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
 use blake3::hazmat::ChainingValue;
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use tokio::sync::{Semaphore, mpsc};
 use super::{
     DiskStore,
     commit::Garbage,
-    folder::is_absent,
+    folder::{StoreFolder, is_absent},
     region::{FileRegion, PartCheck, part_hash},
     shared_file::SharedFile,
     snapshots::{SNAPSHOT, SnapshotFile, context, hash_of_parts},
@@ -36,6 +36,9 @@ const SIMULATED_MEMORY_BYTES: usize = 1024;
 
 /// A scratch spool gives up when a write is overdue by this time. The others end with their Raft node.
 const SCRATCH_STALL: Duration = Duration::from_secs(10);
+
+/// The space that a scratch file leaves to the log, whose failure would suspend all members of the node.
+const LOG_RESERVE: u64 = 16 << 20;
 
 /// The purpose of a spool's bytes.
 #[derive(Clone, Copy, Debug)]
@@ -259,15 +262,31 @@ impl Spool {
             None => Box::new(SpoolFile::create(store, self.purpose).await?),
         };
 
+        let is_scratch = matches!(self.purpose, SpoolPurpose::Scratch);
         let mut part = std::mem::take(&mut self.pending);
-        let append = store.write_file(file.writer.unsynced_bytes() + part.len(), |_| async move {
-            file.append(&mut part, is_last).await?;
-            part.clear();
-            Ok((file, part))
-        });
+        let append =
+            store.write_file(file.writer.unsynced_bytes() + part.len(), |folder| async move {
+                if is_scratch {
+                    leave_room_for_log(&folder, part.len())?;
+                }
+                file.append(&mut part, is_last).await?;
+                part.clear();
+                Ok((file, part))
+            });
         (file, self.pending) = append.await?;
         Ok(file)
     }
+}
+
+/// Fails if a write of this many bytes would take the log's reserve. It blocks.
+fn leave_room_for_log(folder: &StoreFolder, bytes: usize) -> Result<(), StorageError> {
+    let needed = LOG_RESERVE + bytes as u64;
+    if folder.disk.free_bytes(&folder.path).is_none_or(|free| free >= needed) {
+        return Ok(());
+    }
+
+    let reason = "the disk has no room for a copy of the state";
+    Err(StorageError::io(&folder.path)(io::Error::new(io::ErrorKind::StorageFull, reason)))
 }
 
 struct SpoolFile {

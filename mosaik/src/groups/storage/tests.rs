@@ -105,7 +105,7 @@ pub(crate) fn read_member(data_dir: &Path) -> StoredMember {
 
 fn commit(writer: &mut DiskWriter, group: GroupId, change: StoredChange) {
     block_on_real(writer.commit(&mut vec![(group, change)])).unwrap();
-    block_on_real(writer.compact(&DiskMonitor::default()));
+    while block_on_real(writer.compact(&DiskMonitor::default())) {}
     writer.take_garbage().iter().for_each(|file| drop(fs::remove_file(file)));
 }
 

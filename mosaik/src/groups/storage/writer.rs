@@ -9,7 +9,10 @@ use std::{
 };
 
 use super::{
-    change::{GroupChange, MemberSlot, StoredChange, StoredMembers, encode_batch, size_of_all},
+    change::{
+        GroupChange, MemberSlot, StoredChange, StoredMembers, empty_change, encode_batch,
+        size_of_all,
+    },
     content::ContentCache,
     damage,
     folder::StoreFolder,
@@ -17,11 +20,7 @@ use super::{
     names, refusal, snapshots,
     wal::{Wal, WalContent},
 };
-use crate::{
-    groups::types::error::storage::StorageError,
-    id::{GroupId, PeerId},
-    util::sync::Mutex,
-};
+use crate::{groups::types::error::storage::StorageError, id::PeerId, util::sync::Mutex};
 
 /// The size of the cache of log entries, in segments: 16 MiB. It holds the entries that a follower with a
 /// short delay needs.
@@ -118,33 +117,20 @@ impl DiskWriter {
         Ok(())
     }
 
-    /// Purges the segments that no member needs. While more than half of the log is obsolete, first
-    /// rewrites members that begin in the oldest segment. After damage it rewrites all, since the next start
-    /// would set all groups aside for a damaged segment. A failure only delays the purge.
-    pub(super) async fn compact(&mut self, monitor: &DiskMonitor) {
+    /// Takes one step towards a shorter log: rewrites some members, and purges the segments that none needs.
+    /// Returns true if the next step is not to wait for a commit. A failure only delays the purge.
+    pub(super) async fn compact(&mut self, monitor: &DiskMonitor) -> bool {
         if self.folder.has_log_damage.swap(false, Relaxed) {
             self.damage_end = self.wal.seal();
         }
         if self.wal.oldest_end().is_none() && self.damage_end == 0 {
-            return;
+            return false;
         }
 
-        let live: u64 = self.members.lock().0.values().map(MemberSlot::size).sum();
-        let is_large = self.wal.size() >= 2 * (live + self.wal.segment_bytes());
-        let end = self.wal.oldest_end().filter(|_| is_large).unwrap_or(0).max(self.damage_end);
-        let is_due = end > 0 && self.wal.size() >= self.retry_at;
-        let mut rewrites =
-            if is_due { self.rewrites(end, MemberSlot::is_readable) } else { Vec::new() };
-        if !rewrites.is_empty() {
-            let _load = monitor.count(size_of_all(&rewrites));
-            self.retry_at = match self.commit(&mut rewrites).await {
-                // The next attempt leaves the damaged member out.
-                Ok(()) | Err(StorageError::Damaged { .. }) => 0,
-                Err(_) => self.wal.size() + self.wal.segment_bytes(),
-            };
-        } else if is_due && is_large {
-            self.warn_of_damaged_member();
-        }
+        let has_advanced = match self.end_to_rewrite() {
+            Some(end) => self.rewrite_readable(end, monitor).await,
+            None => false,
+        };
 
         let needed = self.members.lock().0.values().map(|slot| slot.base).min();
         if needed.is_none_or(|needed| needed >= self.damage_end) {
@@ -154,11 +140,42 @@ impl DiskWriter {
             Ok(segments) => self.garbage.extend(segments),
             Err(error) => tracing::debug!(%error, "cannot purge the write-ahead log"),
         }
+        has_advanced && self.damage_end > 0
+    }
+
+    /// Returns the position before which members are to be rewritten now. That is the end of the oldest segment
+    /// while the log is mostly obsolete. After damage it is the end of all, since the next start would set all
+    /// groups aside for a damaged segment.
+    fn end_to_rewrite(&self) -> Option<u64> {
+        let obsolete_end = self.wal.oldest_end().filter(|_| self.is_mostly_obsolete());
+        let end = obsolete_end.unwrap_or(0).max(self.damage_end);
+        (end > 0 && self.wal.size() >= self.retry_at).then_some(end)
+    }
+
+    fn is_mostly_obsolete(&self) -> bool {
+        let live: u64 = self.members.lock().0.values().map(MemberSlot::size).sum();
+        self.wal.size() >= 2 * (live + self.wal.segment_bytes())
+    }
+
+    /// Rewrites some members that begin before `end`. Returns true if fewer are left to try.
+    async fn rewrite_readable(&mut self, end: u64, monitor: &DiskMonitor) -> bool {
+        let mut rewrites = self.rewrites(end, MemberSlot::is_readable);
+        if rewrites.is_empty() {
+            self.warn_of_damaged_member();
+            return false;
+        }
+
+        let _load = monitor.count(size_of_all(&rewrites));
+        let committed = self.commit(&mut rewrites).await;
+        // The next attempt leaves a damaged member out.
+        let has_advanced = matches!(committed, Ok(()) | Err(StorageError::Damaged { .. }));
+        self.retry_at = if has_advanced { 0 } else { self.wal.size() + self.wal.segment_bytes() };
+        has_advanced
     }
 
     /// A running member replaces its damaged entries, but one that is not opened keeps them.
     fn warn_of_damaged_member(&mut self) {
-        if self.wal.size() < self.warn_at {
+        if self.wal.size() < self.warn_at || !self.is_mostly_obsolete() {
             return;
         }
         self.warn_at = self.wal.size() + self.wal.segment_bytes();
@@ -180,7 +197,7 @@ impl DiskWriter {
         let mut rewrites = self.rewrites(position, |_| true);
         let is_last = rewrites.is_empty();
         // A purge needs a later segment that is open, even if no member is left.
-        rewrites.push((GroupId::zero(), StoredChange::Remove));
+        rewrites.push(empty_change());
         let _load = monitor.count(size_of_all(&rewrites));
         self.commit(&mut rewrites).await?;
 

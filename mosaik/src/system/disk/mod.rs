@@ -108,6 +108,14 @@ impl Disk {
         }
     }
 
+    /// Returns the room for further files in a directory, if that is known.
+    pub(crate) fn free_bytes(&self, directory: &Path) -> Option<u64> {
+        match self {
+            Self::Real | Self::RealWithoutLinks => files::free_bytes(directory),
+            Self::Simulated(disk) => disk.read(|volume| Ok(volume.free_bytes)).ok()?,
+        }
+    }
+
     pub(crate) fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         match self {
             Self::Real | Self::RealWithoutLinks => fs::rename(from, to),

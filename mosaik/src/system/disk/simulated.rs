@@ -66,6 +66,12 @@ impl SimDisk {
         self.state.lock().1 = true;
     }
 
+    /// Sets the room that the disk reports. It limits no write.
+    #[cfg(test)]
+    pub(crate) fn set_free_bytes(&self, bytes: u64) {
+        self.state.lock().0.free_bytes = Some(bytes);
+    }
+
     /// Flips a stored bit, and returns its file.
     pub(crate) fn flip_bit(&self) -> Option<PathBuf> {
         self.state.lock().0.flip_bit(&self.random)

@@ -37,6 +37,7 @@ pub(super) struct Volume {
     unsynced_changes: Vec<EntryChange>,
     files: BTreeMap<Inode, CachedFile>,
     last_inode: Inode,
+    pub(super) free_bytes: Option<u64>,
 }
 
 #[derive(Debug, Default)]

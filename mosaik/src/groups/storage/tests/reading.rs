@@ -1,6 +1,6 @@
 //! The files that a running store reads again: snapshots, and the long contents of entries.
 
-use std::convert::Infallible;
+use std::{convert::Infallible, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use super::*;
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
         storage::{ContentReader, EntryContent, Spool, SpoolPurpose, StoredEntry, is_damaged},
         tests::logged::LogLines,
     },
-    system::encryption::PART_BYTES,
+    system::{disk::SimDisk, encryption::PART_BYTES},
 };
 
 fn encryptions() -> [Encryption; 2] {
@@ -209,6 +209,73 @@ fn damaged_segment_is_gone_once_its_entries_are_replaced() {
     assert_eq!(Vec::from_iter(reopened.values().map(|member| member.entries.len())), [0, 10]);
 }
 
+#[tokio::test]
+async fn idle_store_rewrites_all_members_after_damage() {
+    let directory = tempdir().unwrap();
+    let store = open_store(directory.path()).await;
+    // Each is a step of its own.
+    for group in (1..=4).map(|number| GroupId::from_bytes([number; 32])) {
+        store.start(group, Some(new_member())).await.unwrap();
+        store.write(group, Vec::from_iter((0..5).map(|index| append(index, 1000)))).await.unwrap();
+    }
+    let old = files(&store.folder.path);
+
+    store.folder.has_log_damage.store(true, Relaxed);
+    store.write(OTHER, vec![append(5, 10)]).await.unwrap();
+    let is_left = |file: &PathBuf| file.extension() == Some("log".as_ref()) && file.exists();
+    until(|| !old.iter().any(is_left)).await;
+}
+
+#[tokio::test]
+async fn failed_deletion_is_logged_once_and_tried_again() {
+    let (lines, _keeping) = LogLines::keep();
+    let directory = tempdir().unwrap();
+    let store = started(directory.path(), Encryption::default()).await;
+    let [stuck, next] = [1, 2].map(|number| store.folder.file(number, "tmp"));
+
+    fs::create_dir(&stuck).unwrap();
+    store.garbage.add(vec![stuck.clone()]);
+    for warnings in [1, 0] {
+        assert!(store.garbage.delete(&store.folder).is_err());
+        assert_eq!(lines.count("cannot be deleted"), warnings);
+    }
+
+    fs::remove_dir(&stuck).unwrap();
+    fs::write(&stuck, "").unwrap();
+    store.garbage.delete_later(&store.folder, &store.disk_tasks, vec![next]);
+    until(|| !stuck.exists()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn scratch_file_leaves_room_for_the_log_and_a_snapshot_takes_it() {
+    let disk = SimDisk::new(1);
+    let store = open_on(Disk::Simulated(disk.clone()), Path::new("/"), Encryption::default()).await;
+    let write = async |purpose| {
+        let mut spool = Spool::new(Some(store.clone()), purpose);
+        spool.write(&pattern(2000)).await?;
+        spool.finish().await
+    };
+
+    disk.set_free_bytes((16 << 20) + 2000);
+    assert!(write(SpoolPurpose::Scratch).await.is_ok());
+    disk.set_free_bytes(16 << 20);
+    assert!(
+        write(SpoolPurpose::Scratch)
+            .await
+            .is_err_and(|error| error.to_string().contains("no room"))
+    );
+    assert!(write(SpoolPurpose::Snapshot(None)).await.is_ok());
+}
+
+async fn until(is_done: impl Fn() -> bool) {
+    let done = async {
+        while !is_done() {
+            tokio::task::yield_now().await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), done).await.unwrap();
+}
+
 #[test]
 fn damaged_member_that_holds_the_log_back_is_named_and_kept() {
     let (lines, _keeping) = LogLines::keep();
@@ -220,8 +287,11 @@ fn damaged_member_that_holds_the_log_back_is_named_and_kept() {
     assert!(lines.count("entries of this group are damaged") > 0);
     assert_eq!(last_index(&writer), Some(9));
 
+    let damaged = files(folder.path()).remove(0);
     commit(&mut writer, GroupId::zero(), snapshot_at(9));
-    // Each commit takes one step of the compaction, and each member needs one.
+    assert!(!damaged.exists());
+
+    // What is only obsolete goes in steps, one with each commit.
     commit(&mut writer, OTHER, append(60, 1000));
     assert!(files(folder.path()).len() < 6);
     assert_eq!(open(folder.path()).members.lock().0.len(), 2);
