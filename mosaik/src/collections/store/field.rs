@@ -212,8 +212,12 @@ pub(super) trait WorkingField: Send + Sync {
     /// Passes the published changes to listeners.
     fn emit_changes(&mut self);
 
-    /// Returns a new field with the decoded state. Emits no changes.
-    fn decode(&self, bytes: BlobSlice<'_>) -> Result<Box<dyn WorkingField>, DecodeError>;
+    /// Returns a new field with the decoded state, which may share entries with `old`. Emits no changes.
+    fn decode(
+        &self,
+        bytes: BlobSlice<'_>,
+        old: Option<&dyn FieldState>,
+    ) -> Result<Box<dyn WorkingField>, DecodeError>;
 
     /// Returns `None` while the values are stored, read and compared in one format.
     fn formats(&self) -> Option<&FieldFormats>;
@@ -496,9 +500,16 @@ impl<K: CollectionKind> WorkingField for DoubleBufferedField<K> {
         }
     }
 
-    fn decode(&self, bytes: BlobSlice<'_>) -> Result<Box<dyn WorkingField>, DecodeError> {
+    fn decode(
+        &self,
+        bytes: BlobSlice<'_>,
+        old: Option<&dyn FieldState>,
+    ) -> Result<Box<dyn WorkingField>, DecodeError> {
         let _formats = enter_formats(self.formats.as_ref());
-        let state = K::decode(bytes)?;
+        let state = match old.and_then(|old| old.as_any().downcast_ref::<K::State>()) {
+            Some(old) => K::decode_over(bytes, old)?,
+            None => K::decode(bytes)?,
+        };
         Ok(Box::new(Self::with_state(state, self.buffer.clone(), self.formats.clone())))
     }
 

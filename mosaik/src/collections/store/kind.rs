@@ -147,6 +147,12 @@ pub trait CollectionKind: Sized + 'static {
     /// Reads a state from all of these bytes.
     fn decode(bytes: BlobSlice<'_>) -> Result<Self::State, DecodeError>;
 
+    /// Like [`Self::decode`], for a state that replaces another. Readers keep that meanwhile, so the two
+    /// should share the entries that are equal.
+    fn decode_over(bytes: BlobSlice<'_>, _old: &Self::State) -> Result<Self::State, DecodeError> {
+        Self::decode(bytes)
+    }
+
     /// Returns true if listeners receive this event.
     fn is_emitted(_: &Self::Event) -> bool {
         true

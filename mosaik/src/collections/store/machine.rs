@@ -8,7 +8,7 @@ use serde::de::Error as _;
 
 use super::{
     expiry::{ExpiryTrigger, take_owner},
-    field::{WorkingField, WorkingFields, is_much_more},
+    field::{FieldState, WorkingField, WorkingFields, is_much_more},
     kind::{CommandOrigin, ReplayEntry},
     refusal::WriteRefusal,
     replay::Execution,
@@ -234,7 +234,12 @@ impl StoreMachine {
     /// Replaces the fields with those of a snapshot. An error changes nothing.
     fn decode(&mut self, format: StoredFormat, bytes: BlobSlice<'_>) -> Result<(), DecodeError> {
         let mut fields = self.empty_fields(&format);
-        let decode = || decode_fields(format.stored(&mut fields), bytes);
+        // In a partial view the same bytes may stand for other values.
+        let old = self.published.root();
+        let is_whole = old.partial.is_none() && format.has_bytes_of(&StoredFormat::Equal);
+        let old = if is_whole { &old.fields[..] } else { &[] };
+
+        let decode = || decode_fields(format.stored(&mut fields), bytes, old);
         guarded(|| sealed::within(self.zone, decode))
             .unwrap_or_else(|panic| Err(DecodeError::custom(panic)))?;
 
@@ -421,11 +426,12 @@ fn encode_fields(root: &Root, out: &mut dyn StateWriter) {
 fn decode_fields(
     fields: &mut [Box<dyn WorkingField>],
     mut bytes: BlobSlice<'_>,
+    old: &[Arc<dyn FieldState>],
 ) -> Result<(), DecodeError> {
-    for field in fields {
+    for (number, field) in fields.iter_mut().enumerate() {
         let split = bytes.split_section().map_err(DecodeError::of_io)?;
         let (state, rest) = split.ok_or(DecodeError::UnexpectedEnd)?;
-        *field = field.decode(state)?;
+        *field = field.decode(state, old.get(number).map(Arc::as_ref))?;
         bytes = rest;
     }
     if bytes.is_empty() { Ok(()) } else { Err(DecodeError::custom("bytes are left")) }
@@ -476,10 +482,38 @@ mod tests {
     use super::*;
     use crate::collections::{
         kinds::map::MapKind,
-        store::field::{FieldState, TypedFieldState},
+        store::field::TypedFieldState,
         table::op,
         testing::{apply_command, words},
     };
+
+    #[test]
+    fn restored_map_shares_the_entries_that_have_not_changed() {
+        type Texts = MapKind<u64, String>;
+        let snapshot_of = |texts: [&str; 2]| {
+            let mut state = Default::default();
+            for (key, text) in (0_u64..).zip(texts) {
+                let insert = words(op::INSERT).value(&key).value(&text.to_owned());
+                apply_command::<Texts>(&mut state, insert.bytes()).unwrap();
+            }
+            let field: Arc<dyn FieldState> = Arc::new(TypedFieldState::<Texts>(state));
+            Arc::new(Root::new(Index(1), [field].into())).encode().unwrap()
+        };
+        let kinds = [FieldKind::of::<Texts>()];
+        let published = Arc::new(FieldKind::publish(&kinds));
+        let mut machine = StoreMachine::new(&kinds, published.clone(), Tasks::new());
+
+        let [old, new] = [["same", "old"], ["same", "new"]].map(|texts| {
+            machine.restore((&snapshot_of(texts)).into(), Index(1)).unwrap();
+            published.root()
+        });
+        let text = |root: &Root, key: u64| {
+            let (_, text) = root.state::<Texts>(0).iter().find(|(its, _)| **its == key).unwrap();
+            (text.clone(), text.as_ptr())
+        };
+        assert_eq!(text(&new, 0), text(&old, 0));
+        assert_eq!([text(&old, 1).0, text(&new, 1).0], ["old", "new"]);
+    }
 
     #[test]
     fn digest_and_snapshot_are_those_of_the_encoding_however_large_it_is() {

@@ -1,5 +1,7 @@
 //! The encoding of a table in snapshots, and in the commands that restate it.
 
+use std::sync::Arc;
+
 use super::{EntryTable, TableEntry, TableEvent, keep};
 use crate::{
     collections::{
@@ -79,11 +81,20 @@ impl<K: Key, V: Value> EntryTable<K, V> {
     }
 
     pub(crate) fn decode(bytes: BlobSlice<'_>) -> Result<Self, DecodeError> {
+        Self::decode_over(bytes, &Self::default())
+    }
+
+    /// Shares the entries that `old` has too.
+    pub(crate) fn decode_over(bytes: BlobSlice<'_>, old: &Self) -> Result<Self, DecodeError> {
         let refused = |Malformed| -> DecodeError { serde::de::Error::custom("no entries") };
         let mut table = Self::default();
         let mut input = StateReader::new(bytes);
         while !input.is_empty() {
-            table.put(input.take(take_entry).map_err(refused)?, &mut |_| {});
+            let entry: TableEntry<K, V> = input.take(take_entry).map_err(refused)?;
+            let equal = old.find(entry.key_bytes()).filter(|old| {
+                old.value_bytes() == entry.value_bytes() && old.expiry() == entry.expiry()
+            });
+            table.set(equal.map_or_else(|| Arc::new(entry), Arc::clone));
         }
         Ok(table)
     }

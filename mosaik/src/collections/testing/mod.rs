@@ -55,3 +55,10 @@ pub(super) fn copied<K: CollectionKind>(state: &K::State) -> K::State {
     assert_eq!(encoded::<K>(&copy), encoded::<K>(state));
     copy
 }
+
+/// Checks that a snapshot which replaces an earlier state keeps nothing outdated of it.
+pub(super) fn check_decoding_over<K: CollectionKind>(state: &K::State, old: &K::State) {
+    let snapshot = encoded::<K>(state);
+    let loaded = K::decode_over(snapshot[..].into(), old).expect("it was encoded");
+    assert_eq!(encoded::<K>(&loaded), snapshot);
+}

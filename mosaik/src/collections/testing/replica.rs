@@ -76,6 +76,7 @@ impl<K: ChangeSource> CollectionReplica<K> {
     /// listeners.
     fn changes_from(&mut self, mut events: Vec<K::Event>) -> Vec<K::Change> {
         if let Some(redo) = K::REDO {
+            super::check_decoding_over::<K>(&self.state, &self.redone);
             redo(&mut self.redone, &events);
             let mut out = BytesMut::new();
             K::encode(&self.redone, &mut out);

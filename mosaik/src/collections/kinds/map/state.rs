@@ -145,6 +145,13 @@ impl<K: Key, V: Value> CollectionKind for MapKind<K, V> {
         EntryTable::decode(bytes).map(MapState)
     }
 
+    fn decode_over(
+        bytes: BlobSlice<'_>,
+        old: &MapState<K, V>,
+    ) -> Result<MapState<K, V>, DecodeError> {
+        EntryTable::decode_over(bytes, &old.0).map(MapState)
+    }
+
     /// Listeners do not receive a change of expiry alone.
     fn is_emitted(event: &Self::Event) -> bool {
         !matches!(

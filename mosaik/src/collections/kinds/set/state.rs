@@ -129,6 +129,10 @@ impl<T: Key> CollectionKind for SetKind<T> {
         EntryTable::decode(bytes).map(SetState)
     }
 
+    fn decode_over(bytes: BlobSlice<'_>, old: &SetState<T>) -> Result<SetState<T>, DecodeError> {
+        EntryTable::decode_over(bytes, &old.0).map(SetState)
+    }
+
     /// Listeners do not receive a change of expiry alone.
     fn is_emitted(event: &Self::Event) -> bool {
         !matches!(

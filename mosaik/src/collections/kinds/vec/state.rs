@@ -181,13 +181,20 @@ impl<T: Value> CollectionKind for VecKind<T> {
     }
 
     fn decode(bytes: BlobSlice<'_>) -> Result<VecState<T>, DecodeError> {
+        Self::decode_over(bytes, &VecState::default())
+    }
+
+    /// Shares the elements that have kept their positions.
+    fn decode_over(bytes: BlobSlice<'_>, old: &VecState<T>) -> Result<VecState<T>, DecodeError> {
         let refused = |Malformed| -> DecodeError { serde::de::Error::custom("no elements") };
         let mut state = VecState::default();
         let mut input = StateReader::new(bytes);
+        let mut old = old.elements.iter();
 
         while !input.is_empty() {
             let element = input.take(|input| Element::decode(input.bytes()?)).map_err(refused)?;
-            state.elements.push_back(element);
+            let equal = old.next().filter(|old| old.encoded() == element.encoded());
+            state.elements.push_back(equal.cloned().unwrap_or(element));
         }
 
         state.bytes = bytes.len();

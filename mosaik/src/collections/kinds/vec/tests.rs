@@ -9,7 +9,7 @@ use crate::{
     collections::{
         handles::changes::ChangeSource,
         store::CollectionKind,
-        testing::{apply_command, copied, encoded},
+        testing::{apply_command, check_decoding_over, copied, encoded},
         types::{
             value::Value,
             wire::{CommandReader, put_number, put_value},
@@ -100,6 +100,9 @@ impl Twins {
             (&response, changes.clone())
         );
         assert_eq!(self.state == before, self.state.iter().eq(before.iter()));
+        if before.len() < 100 {
+            check_decoding_over::<VecKind<u16>>(&self.state, &before);
+        }
         for change in changes {
             match change {
                 VecChange::Inserted { index, value } => self.mirror.insert(index as usize, value),
