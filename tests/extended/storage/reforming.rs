@@ -1,13 +1,20 @@
 //! Groups on disk that go on without their majority.
 
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
 use mosaik::{
-    groups::{Group, OnRivals, OperateError, Quorum},
+    Bytes, UniqueId,
+    groups::{
+        ApplyContext, Group, OnRivals, OperateError, Quorum, StateMachine, decode_state,
+        encode_state,
+    },
+    primitives::encoding::{DecodeError, EncodeError},
     testing::{Faults, LinkQuality},
 };
-use mosaik_tests::{Counter, eventually, secs};
+use mosaik_tests::{Counter, eventually, execute_with_retry, secs, within};
 use tokio::time::sleep;
 
-use super::{DiskNodes, count, on_disks, total};
+use super::{DiskNodes, count, key, on_disks, total};
 
 fn elastic(disks: &DiskNodes, at: usize) -> Group<Counter> {
     disks.member(at).with_quorum(Quorum::Elastic).on_rivals(OnRivals::Replay).join()
@@ -108,5 +115,58 @@ fn loser_keeps_its_log_on_disk_until_it_has_caught_up() {
         disks.crash(2).await;
         disks.nodes.restart(0).await;
         assert_eq!(count(&elastic(disks, 0), 1).await, 31);
+    });
+}
+
+/// Makes the next restore of a [`Sum`] fail, as a passing error of the disk would.
+static FAILS_ONCE: AtomicBool = AtomicBool::new(false);
+
+#[derive(Clone, Debug)]
+struct Sum(u64);
+
+impl StateMachine for Sum {
+    type Command = u64;
+    type Response = u64;
+    type Query = ();
+    type QueryResult = ();
+
+    fn signature(&self) -> UniqueId {
+        "reforming.sum".into()
+    }
+
+    fn apply(&mut self, by: u64, _: &ApplyContext) -> u64 {
+        self.0 += by;
+        self.0
+    }
+
+    fn query(&self, (): ()) {}
+
+    fn snapshot(&self) -> Result<Bytes, EncodeError> {
+        encode_state(&self.0)
+    }
+
+    fn restore(bytes: &[u8]) -> Result<Self, DecodeError> {
+        decode_state(if FAILS_ONCE.swap(false, Relaxed) { &[] } else { bytes }).map(Self)
+    }
+}
+
+#[test]
+fn reform_is_repeated_after_its_log_could_not_be_read() {
+    on_disks(2, async |disks| {
+        let groups = [0, 1].map(|at| {
+            let builder = disks.nodes[at].groups().with_key(key()).snapshot_every(20);
+            builder.with_state_machine(Sum(0)).with_quorum(Quorum::Elastic).join()
+        });
+        sleep(secs(10)).await;
+        for _ in 0..30 {
+            groups[0].execute(1).await.unwrap();
+        }
+        disks.crash(1).await;
+        groups[0].when().offline().await;
+
+        FAILS_ONCE.store(true, Relaxed);
+        within(secs(120), "the reform", groups[0].when().online()).await;
+        assert!(!FAILS_ONCE.load(Relaxed));
+        assert_eq!(execute_with_retry(&groups[0], 1).await.unwrap(), 31);
     });
 }

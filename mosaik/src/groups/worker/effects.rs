@@ -180,6 +180,10 @@ impl Worker {
     async fn reform(&mut self, incarnation: IncarnationId, timing: Timing) -> Option<Input> {
         let Some(initial) = initial_snapshot(&self.cx, &self.handover, self.formation.me()).await
         else {
+            if self.persistence.is_on_disk() && self.handover.is_unreadable() {
+                self.exit = Some(WorkerExit::unreadable_log());
+                return None;
+            }
             return Some(self.discard(DiscardReason::Failed).await);
         };
 

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     discovery::{Catalog, PeerDelta, SignedPeerEntry},
     groups::{
-        GroupCaller, GroupEvent, LeaveReason, StorageError,
+        GroupCaller, GroupEvent, LeaveReason,
         commands::{
             notices::{DeadPeerStartTimes, StatusWithFormats, WorkerNotice},
             requests::{decode, encode},
@@ -331,10 +331,7 @@ impl Worker {
         for effect in self.handover.on_result(result, self.persistence.is_on_disk()) {
             match effect {
                 HandoverEffect::ContinueSession(to) => self.sessions.continue_in(to),
-                HandoverEffect::Suspend => {
-                    let error = StorageError::Machine("the retained log cannot be applied".into());
-                    self.exit = Some(WorkerExit::Failed(error));
-                }
+                HandoverEffect::Suspend => self.exit = Some(WorkerExit::unreadable_log()),
                 HandoverEffect::ReportLoss(dropped) => report_merge(&self.cx.core, 0, dropped),
                 HandoverEffect::Finish(to, outcome) => {
                     self.drive(Input::HandedOver(to, outcome)).await

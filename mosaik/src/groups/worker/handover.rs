@@ -104,6 +104,11 @@ impl HandoverState {
             Some(Arc::new(RetainedState { replica_factory, log, state: OnceCell::new() }));
     }
 
+    /// Returns true if applying the retained log has failed.
+    pub(super) fn is_unreadable(&self) -> bool {
+        self.retained.as_ref().is_some_and(|retained| matches!(retained.state.get(), Some(None)))
+    }
+
     pub(super) fn release(&mut self) {
         self.retained = None;
     }
@@ -304,11 +309,11 @@ impl RetainedState {
             Err(error) => {
                 let group = core.config().group_id().fmt_short();
                 let cure = match error {
-                    RestoreError::Storage(_) => "check the disk, and restart the node",
+                    RestoreError::Storage(_) => "check the disk",
                     _ => "fix the state machine's `snapshot` and `restore`",
                 };
                 tracing::error!(%group, %error, "the member cannot read its own log; {cure}. \
-                    A member on disk keeps its files");
+                    A member on disk starts again from its files");
                 None
             }
         }

@@ -151,6 +151,13 @@ enum WorkerExit {
     Refused(String),
 }
 
+impl WorkerExit {
+    /// The files of a retained log may be the last copy, and the next attempt may read them.
+    fn unreadable_log() -> Self {
+        Self::Failed(StorageError::Machine("the retained log cannot be applied".into()))
+    }
+}
+
 /// A report from one of the member's tasks to its worker.
 #[derive(Debug)]
 enum WorkerTaskReport {

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     discovery::{self, Discovery},
     groups::{
-        GroupCaller, GroupConfig, LeadershipPreference, OperateError,
+        GroupCaller, GroupConfig, LeadershipPreference, OperateError, StorageError,
         commands::{notices::encode_status, proposer::Proposer, service},
         consensus::{
             bonds::BondRegistry,
@@ -177,7 +177,10 @@ pub(crate) async fn serve(parts: &mut WorkerParts) -> Result<(), FailureCause> {
             }
             _ if core.tasks().token().is_cancelled() => return Ok(()),
             Ok(WorkerExit::Failed(error)) => {
-                if parts.writer.set_storage_error(Some(error.clone())) {
+                let is_new = parts.writer.set_storage_error(Some(error.clone()));
+                if is_new && matches!(error, StorageError::Machine(_)) {
+                    tracing::error!(%group, %error, "the member is offline until it has started again from its files");
+                } else if is_new {
                     tracing::error!(%group, %error, "the member is offline until it can store its log again; \
                         free space, or repair the disk");
                 }
