@@ -180,7 +180,7 @@ enum WorkerTaskReport {
 
 /// The worker's input channels, apart from those of its Raft node.
 struct GroupWorkerInputs {
-    events: mpsc::Receiver<BondEvent>,
+    events: mpsc::Receiver<Box<BondEvent>>,
     peers: PeerDeltas,
     reports: mpsc::Receiver<WorkerTaskReport>,
     leave: CancellationToken,
@@ -245,7 +245,7 @@ impl Worker {
                             () = leave.cancelled(), if self.departure.is_none() => {
                                 self.begin_departure(!self.persistence.is_on_disk());
                             }
-                            Some(event) = inputs.events.recv() => Box::pin(self.on_bond_event(event)).await,
+                            Some(event) = inputs.events.recv() => Box::pin(self.on_bond_event(*event)).await,
                             Some(deltas) = inputs.peers.next() => Box::pin(self.on_peer_deltas(deltas)).await,
                             Some(request) = operations.recv(), if self.departure.is_none() => Box::pin(self.operate(request)).await,
                             Some(report) = inputs.reports.recv() => Box::pin(self.on_task_report(report)).await,

@@ -33,7 +33,7 @@ pub(super) struct KnownPeers {
     /// The last status of each bonded peer.
     statuses: BTreeMap<PeerId, Box<FormationStatus>>,
     /// The claims that came with it.
-    claims: BTreeMap<PeerId, (FormatClaim, ResultsClaim)>,
+    claims: BTreeMap<PeerId, Box<(FormatClaim, ResultsClaim)>>,
     /// The peers that had another quorum when they were last bonded.
     other_quorums: BTreeSet<PeerId>,
     other_keys: OtherKeys,
@@ -52,11 +52,11 @@ impl KnownPeers {
     }
 
     pub(super) fn claim(&self, peer: &PeerId) -> Option<FormatClaim> {
-        self.claims.get(peer).map(|(formats, _)| *formats)
+        self.claims.get(peer).map(|claims| claims.0)
     }
 
     pub(super) fn claims(&self) -> impl Iterator<Item = (&PeerId, FormatClaim)> {
-        self.claims.iter().map(|(peer, (formats, _))| (peer, *formats))
+        self.claims.iter().map(|(peer, claims)| (peer, claims.0))
     }
 
     /// Returns the claims of the bonded peers that are not observers.
@@ -66,7 +66,7 @@ impl KnownPeers {
     }
 
     pub(super) fn on_claims(&mut self, peer: PeerId, formats: FormatClaim, results: ResultsClaim) {
-        self.claims.insert(peer, (formats, results));
+        self.claims.insert(peer, Box::new((formats, results)));
     }
 
     pub(super) fn on_quorum(&mut self, peer: PeerId, differs: bool) {
@@ -119,7 +119,8 @@ impl KnownPeers {
         &self,
         incarnation: IncarnationId,
     ) -> impl Iterator<Item = (MemberId, ResultsClaim)> {
-        self.claims.iter().filter_map(move |(peer, (_, claim))| {
+        self.claims.iter().filter_map(move |(peer, claims)| {
+            let (_, claim) = &**claims;
             let status = self.statuses.get(peer)?;
             (claim.has_started && status.incarnation == Some(incarnation))
                 .then_some((status.member, *claim))
@@ -128,7 +129,7 @@ impl KnownPeers {
 
     pub(super) fn results_of(&self, member: &MemberId) -> Option<ResultsClaim> {
         let (peer, _) = self.statuses.iter().find(|(_, status)| status.member == *member)?;
-        self.claims.get(peer).map(|(_, claim)| *claim).filter(|claim| claim.has_started)
+        self.claims.get(peer).map(|claims| claims.1).filter(|claim| claim.has_started)
     }
 
     pub(super) fn refusals(&self) -> &PeerRefusals {

@@ -114,7 +114,7 @@ impl BondDialer {
         })?;
 
         if !group.shared.is_paced() {
-            return establish::open(group, link).await;
+            return Box::pin(establish::open(group, link)).await;
         }
         let open = async {
             match group.bond(&self.peer) {

@@ -282,7 +282,7 @@ impl BondHandshake {
         let last = self.next(self.step).await;
         if last == Err(CloseReason::NoCapacity) {
             // Fails only if the worker has ended.
-            let _ = group.events.send(BondEvent::NoCapacity(peer)).await;
+            let _ = group.events.send(Box::new(BondEvent::NoCapacity(peer))).await;
         }
         if read::<BondMessage>(&last?)? != BondMessage::Welcome {
             return Err(CloseReason::ProtocolViolation);
@@ -320,7 +320,7 @@ impl BondHandshake {
             }
 
             // If the worker is busy, it learns of the next attempt.
-            let _ = group.events.try_send(BondEvent::OtherKey { peer, rotated_key });
+            let _ = group.events.try_send(Box::new(BondEvent::OtherKey { peer, rotated_key }));
             return Err(CloseReason::GroupRefused);
         };
         let proofs = proofs(key);
@@ -360,7 +360,7 @@ impl BondHandshake {
         // Sending fails only if the worker has ended.
         let newer_key = if ours.newer_key.is_none() { theirs.newer_key } else { None };
         if let Some(key) = newer_key {
-            let _ = group.events.send(BondEvent::NewerKey(key)).await;
+            let _ = group.events.send(Box::new(BondEvent::NewerKey(key))).await;
         }
 
         let mismatch = Box::pin(self.find_mismatch(group, side, ours, theirs)).await?;
@@ -379,7 +379,7 @@ impl BondHandshake {
         }
 
         if newer_key.is_some() && !theirs.observer {
-            let _ = group.events.send(BondEvent::WriterWithBothKeys).await;
+            let _ = group.events.send(Box::new(BondEvent::WriterWithBothKeys)).await;
         }
         Ok(())
     }

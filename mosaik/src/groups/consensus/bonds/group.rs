@@ -124,7 +124,8 @@ pub(super) struct BondGroup {
     pub(super) traffic: Arc<Traffic>,
     /// Events for the worker. `Up`, `Down` and `Status` are sent while `bonds` is locked, with
     /// permits reserved beforehand, so they arrive in the order of the changes.
-    pub(super) events: mpsc::Sender<BondEvent>,
+    /// Boxed, since a channel allocates 32 messages at a time, also for an idle group.
+    pub(super) events: mpsc::Sender<Box<BondEvent>>,
     bonds: Mutex<BTreeMap<PeerId, BondHandle>>,
     changes: watch::Sender<()>,
     me: Mutex<LocalMemberIdentity>,
@@ -138,7 +139,7 @@ impl BondGroup {
         spec: GroupSpec,
         shared: Arc<BondRegistryState>,
         tasks: Tasks,
-        events: mpsc::Sender<BondEvent>,
+        events: mpsc::Sender<Box<BondEvent>>,
     ) -> Self {
         let GroupSpec { session, observer, status, .. } = spec;
         Self {
@@ -312,7 +313,7 @@ impl BondGroup {
         let permit = self.events.reserve().await.map_err(|_| WorkerGone)?;
         let bonds = self.bonds.lock();
         if bonds.get(&bond.peer()).is_some_and(|current| current.is_same(bond)) {
-            permit.send(BondEvent::Status { from: bond.member(), status });
+            permit.send(Box::new(BondEvent::Status { from: bond.member(), status }));
         }
         Ok(())
     }
@@ -328,7 +329,7 @@ impl BondGroup {
             && let Some(gone) = bonds.remove(&bond.peer())
             && let Some(permit) = permit
         {
-            permit.send(BondEvent::Down { bond: gone, reason: bond.reason() });
+            permit.send(Box::new(BondEvent::Down { bond: gone, reason: bond.reason() }));
         }
         drop(bonds);
 
@@ -338,11 +339,9 @@ impl BondGroup {
 
     /// Reports that a peer has configured the group differently.
     pub(super) async fn differs(&self, peer: PeerId, mismatch: Mismatch, status: Option<Bytes>) {
+        let event = BondEvent::Mismatch { peer, mismatch: Box::new(mismatch), status };
         // Fails only if the worker has ended.
-        let _ = self
-            .events
-            .send(BondEvent::Mismatch { peer, mismatch: Box::new(mismatch), status })
-            .await;
+        let _ = self.events.send(Box::new(event)).await;
     }
 
     /// Changes the local identity, and announces it over all bonds.
@@ -375,9 +374,9 @@ fn is_full(bonds: &BTreeMap<PeerId, BondHandle>, is_observer: bool) -> bool {
         || bonds.len() >= MAX_MEMBERS + MAX_OBSERVERS
 }
 
-fn emit(permits: &mut mpsc::PermitIterator<'_, BondEvent>, event: BondEvent) {
+fn emit(permits: &mut mpsc::PermitIterator<'_, Box<BondEvent>>, event: BondEvent) {
     if let Some(permit) = permits.next() {
-        permit.send(event);
+        permit.send(Box::new(event));
     }
 }
 

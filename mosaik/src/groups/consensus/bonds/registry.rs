@@ -121,7 +121,7 @@ impl BondRegistry {
     pub(crate) fn join(
         &self,
         spec: GroupSpec,
-    ) -> Result<(GroupBonds, mpsc::Receiver<BondEvent>), AlreadyJoined> {
+    ) -> Result<(GroupBonds, mpsc::Receiver<Box<BondEvent>>), AlreadyJoined> {
         let mut groups = self.0.groups.lock();
         if groups.get(&spec.id).is_some_and(|group| group.strong_count() > 0) {
             return Err(AlreadyJoined);

@@ -99,7 +99,7 @@ async fn read(group: &BondGroup, mut bond: BondHandle, reader: &mut MessageReade
             }
             Ok(BondMessage::Status(status)) => group.report_status(&bond, status).await.is_ok(),
             Ok(BondMessage::Notice(message)) => {
-                group.events.send(BondEvent::Message { from, message }).await.is_ok()
+                group.events.send(Box::new(BondEvent::Message { from, message })).await.is_ok()
             }
             Ok(BondMessage::Welcome) | Err(MessageError::Unknown) => true,
             Err(_) => return CloseReason::ProtocolViolation,

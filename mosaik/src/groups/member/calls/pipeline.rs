@@ -120,7 +120,9 @@ pub(crate) async fn send_batches<S: BatchSender>(
             next_at = overlapping.map(|spacing| sent_at + spacing * parts as u32);
 
             let response = sender.send(&batch);
-            under_way.push_back(async move { (batch, response.await, sent_at.elapsed()) });
+            // Boxed, since the queue allocates one of its futures even while it is empty.
+            under_way
+                .push_back(Box::pin(async move { (batch, response.await, sent_at.elapsed()) }));
             continue;
         }
 

@@ -61,7 +61,9 @@ async fn missing_key_group_or_ticket_get_the_same_refusal() {
 
         tokio::time::sleep(Duration::from_secs(20)).await;
         for side in [&mut a, &mut b] {
-            let events = Vec::from_iter(std::iter::from_fn(|| side.events.try_recv().ok()));
+            let events = Vec::from_iter(std::iter::from_fn(|| {
+                side.events.try_recv().ok().map(|event| *event)
+            }));
             assert!(
                 events
                     .iter()

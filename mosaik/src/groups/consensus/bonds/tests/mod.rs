@@ -153,12 +153,12 @@ fn opener_claim(version: u16, group: GroupId, proofs: &handshake::Proofs) -> han
 struct Member {
     id: PeerId,
     bonds: GroupBonds,
-    events: mpsc::Receiver<BondEvent>,
+    events: mpsc::Receiver<Box<BondEvent>>,
 }
 
 impl Member {
     async fn event(&mut self) -> BondEvent {
-        soon(self.events.recv()).await.expect("the worker is told")
+        *soon(self.events.recv()).await.expect("the worker is told")
     }
 
     async fn up(&mut self) -> BondHandle {
