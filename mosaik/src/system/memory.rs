@@ -34,6 +34,11 @@ impl MemoryReport {
     pub const fn is_near_limit(&self) -> bool {
         self.bytes >= self.limit - self.limit / 5
     }
+
+    /// Returns true if this many more bytes would not bring the process near its limit.
+    pub(crate) fn has_room_for(self, bytes: u64) -> bool {
+        !Self { bytes: self.bytes + bytes, ..self }.is_near_limit()
+    }
 }
 
 /// Returns the bytes in the line of a file in `/proc` that begins with `name`.
@@ -91,6 +96,12 @@ mod tests {
         let at_root = |bytes| [("/sys/fs/cgroup/memory/memory.limit_in_bytes", bytes)];
         assert_eq!(limit(first_version, &at_root("6000\n")), 6000);
         assert_eq!(limit(first_version, &at_root("9223372036854771712\n")), 1_024_000);
+    }
+
+    #[test]
+    fn room_ends_where_the_warning_begins() {
+        let report = MemoryReport { bytes: 500, limit: 1000 };
+        assert_eq!([299, 300].map(|bytes| report.has_room_for(bytes)), [true, false]);
     }
 
     #[test]

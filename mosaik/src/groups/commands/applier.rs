@@ -37,7 +37,7 @@ use crate::{
         },
     },
     id::{Digest, PeerId},
-    system::random::Random,
+    system::{memory::MemoryReport, random::Random},
     util::{
         blob::{Blob, BlobSlice, PartSource},
         state_writer::StateWriter,
@@ -449,6 +449,13 @@ impl ReplicaApplier {
     }
 }
 
+/// A state's size in memory is not known, but it is at most that of the process. A snapshot without a file is
+/// small, or takes as much memory itself.
+fn lacks_room_for_second_state(snapshot: BlobSlice<'_>) -> bool {
+    snapshot.is_stored()
+        && MemoryReport::of_process().is_some_and(|memory| !memory.has_room_for(memory.bytes))
+}
+
 fn charge_panic(core: &MemberState, session: SessionId, command: &[u8], cost: Duration) {
     let source = (session, command.first().copied().unwrap_or_default());
     core.monitors().panics.on_panic(source, cost, Instant::now());
@@ -554,7 +561,11 @@ impl ReplicatedState for ReplicaApplier {
     fn restore(&mut self, bytes: BlobSlice<'_>) -> Result<(), StateError> {
         self.core.counts().snapshot_begun();
         let knew_start = self.replica.start_digest().is_some();
-        let restored = self.replica.restore(bytes, &mut self.out);
+        let restored = if lacks_room_for_second_state(bytes) && self.replica.passes_trial(bytes) {
+            self.replica.restore_in_place(bytes, &mut self.out)
+        } else {
+            self.replica.restore(bytes, &mut self.out)
+        };
         restored.map_err(|error| self.fail(&error, error.to_string()))?;
 
         if let Some(tracker) = &mut self.tracker {

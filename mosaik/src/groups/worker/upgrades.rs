@@ -4,7 +4,7 @@ use std::{cmp::Ordering, collections::BTreeMap, sync::Arc, time::Duration};
 
 use tokio::{
     sync::oneshot::{self, error::TryRecvError},
-    time::Instant,
+    time::{Instant, sleep},
 };
 
 use super::{
@@ -14,7 +14,7 @@ use super::{
 use crate::{
     groups::{
         GroupCaller, Storage,
-        consensus::raft::RaftNode,
+        consensus::raft::{RaftNode, SnapshotError},
         replica::{
             format::{
                 Format, FormatBinding, FormatClaim, HoldReason, SwitchDecision, SwitchView,
@@ -249,7 +249,18 @@ async fn try_migration(
 ) -> Option<Result<(), String>> {
     let replica = new_replica().with_base(core.formats().log()?.base);
     let switch = [(Term::zero(), LogPayload::switch(0, &core.config().formats.own))];
-    let snapshot = node.encode_state().await?;
+    let snapshot = loop {
+        match node.encode_state().await {
+            Err(SnapshotError::Interrupted) => return None,
+            Err(SnapshotError::Storage(error)) => {
+                let config = core.config();
+                tracing::warn!(group = %config.id.fmt_short(), %error, "{} cannot try its migration on a copy of its state, and tries again; \
+                    free space, or repair the disk", config.title.name);
+                sleep(RETRY_MIGRATION).await;
+            }
+            encoded => break encoded,
+        }
+    };
 
     let apply = move || {
         let snapshot = snapshot.map_err(|error| error.to_string())?;

@@ -7,7 +7,10 @@ pub(crate) mod offline;
 mod restore;
 mod verify;
 
-use std::sync::{Arc, OnceLock};
+use std::{
+    io,
+    sync::{Arc, OnceLock},
+};
 
 use bytes::Bytes;
 use futures::TryStreamExt;
@@ -25,7 +28,7 @@ use super::reads::catch_up_with_log;
 use crate::{
     groups::{
         Access, Consistency, DiskStore, Encryption, GroupCaller, Index, MemberState,
-        consensus::raft::RaftNode,
+        consensus::raft::{RaftNode, SnapshotError, StateError},
         replica::{format::Format, state},
         types::error::backup::BackupError,
     },
@@ -160,14 +163,21 @@ async fn encode_snapshot(
             let mut rope = RopeBuilder::default();
             frozen.encode(&mut rope).map(|()| Blob::Memory(rope.finish()))
         };
-        core.tasks().blocking("groups.backup", encode).await
+        let encoded = core.tasks().blocking("groups.backup", encode).await;
+        encoded
+            .ok_or(BackupError::Offline)?
+            .map_err(|error| SnapshotError::State(StateError(error.to_string())))
     } else {
         node_with(core, consistency).await?.encode_state().await
     };
 
-    encoded
-        .ok_or(BackupError::Offline)?
-        .map_err(|error| BackupError::State(format!("the state cannot be encoded: {error}")))
+    encoded.map_err(|error| match error {
+        SnapshotError::State(error) => {
+            BackupError::State(format!("the state cannot be encoded: {error}"))
+        }
+        SnapshotError::Storage(error) => BackupError::Io(io::Error::other(error)),
+        SnapshotError::Interrupted => BackupError::Offline,
+    })
 }
 
 /// Names a value in a snapshot of this format that this program's types refuse. It may block.
@@ -194,7 +204,10 @@ pub(crate) async fn own_state(core: &Arc<MemberState>) -> Result<Bytes, String> 
         if core.serves(Access::Call) { Consistency::Strong } else { Consistency::Weak };
     let node = node_with(core, consistency).await.or(Err(NO_STATE))?;
     ensure_restored(core)?;
-    let snapshot = node.encode_state().await.ok_or(NO_STATE)?.map_err(|error| error.to_string())?;
+    let snapshot = node.encode_state().await.map_err(|error| match error {
+        SnapshotError::Interrupted => NO_STATE.to_owned(),
+        error => error.to_string(),
+    })?;
 
     let member = core.clone();
     let convert = move || in_own_types(&member, &snapshot);

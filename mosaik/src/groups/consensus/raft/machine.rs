@@ -315,12 +315,21 @@ impl Machine {
             ..self.limits
         };
 
-        let size = || self.replicated.as_ref().and_then(|state| state.size());
-        let state_bytes = || size().unwrap_or_else(|| self.current.len());
         let entry_bytes = if self.log.is_on_disk() { ENTRY_COST } else { ENTRY_BYTES };
-        if let Some(cause) = self.since.due(&limits, entry_bytes, state_bytes) {
+        if let Some(cause) = self.since.due(&limits, entry_bytes, || self.state_bytes()) {
             self.begin_snapshot(cause);
         }
+    }
+
+    /// Estimates the size of the encoded state.
+    fn state_bytes(&self) -> usize {
+        let size = self.replicated.as_ref().and_then(|state| state.size());
+        size.unwrap_or_else(|| self.current.len())
+    }
+
+    /// Like [`Self::state_bytes`], if all of the log since the last snapshot has added to the state.
+    pub(super) fn most_state_bytes(&self) -> usize {
+        self.state_bytes().saturating_add(self.since.bytes)
     }
 
     /// Freezes the state and queues it for a snapshot, unless one is already queued.

@@ -64,7 +64,7 @@ pub(crate) use node::{NodeParts, RaftNode};
 pub(crate) use propose::ProposalHandle;
 pub(crate) use reform::InitialSnapshot;
 pub(crate) use replicated::{ReplicatedState, RestoreCheck, SnapshotSource, StateError};
-pub(crate) use snapshot::SnapshotPurpose;
+pub(crate) use snapshot::{SnapshotError, SnapshotPurpose};
 pub(crate) use stamp::LeaseStamp;
 pub(crate) use view::{MemberProgress, MembershipConfig, RaftView, Role};
 pub(crate) use wire::{MessageSink, MessageSource, Wire, WireError};

@@ -31,7 +31,7 @@ use super::{
     replicated::ReplicatedState,
     runtime::Runtime,
     shutdown::{LogSilencer, RaftShutdown},
-    snapshot::{LatestSnapshot, SnapshotCause},
+    snapshot::{LatestSnapshot, SnapshotCause, SnapshotError},
     stall::{ApplyCounter, StallDetector},
     type_config::Types,
     view::{AppliedPosition, MemberProgress, RaftView},
@@ -41,14 +41,13 @@ use crate::{
     groups::{
         storage::{Spool, SpoolPurpose, StoredLog},
         types::{
-            error::storage::StorageError,
             ids::{IncarnationId, MemberId},
             index::Cursor,
             log_end::LogEndTracker,
         },
     },
     id::PeerId,
-    system::{random::Random, tasks::Tasks},
+    system::{memory::MemoryReport, random::Random, tasks::Tasks},
     util::blob::{Blob, BlobSlice},
 };
 
@@ -414,32 +413,42 @@ impl RaftNode {
         self.call_infallible(self.0.raft.trigger().reset_backoff([member])).await
     }
 
-    /// Encodes the applied state as a snapshot, without keeping it. `None` if the node has stopped.
-    pub(crate) async fn encode_state(&self) -> Option<Result<Blob, StateError>> {
-        match self.encode_into(self.0.log.spool(SpoolPurpose::Scratch)).await? {
-            Ok(encoded) => Some(encoded),
-            // A backup must be possible on a full disk.
-            Err(error) => {
-                tracing::warn!(%error, "a copy of a group's state takes memory, since the disk refuses it");
-                self.encode_into(Spool::new(None, SpoolPurpose::Scratch)).await?.ok()
-            }
+    /// Encodes the applied state as a snapshot, without keeping it. An error of the storage means that there is
+    /// room for it neither on the disk nor in memory.
+    pub(crate) async fn encode_state(&self) -> Result<Blob, SnapshotError> {
+        let error = match self.encode_into(self.0.log.spool(SpoolPurpose::Scratch)).await {
+            Err(SnapshotError::Storage(error)) => error,
+            encoded => return encoded,
+        };
+
+        // A backup must be possible on a full disk, but not get the process killed.
+        let bytes = self
+            .0
+            .raft
+            .with_state_machine(|machine| Box::pin(std::future::ready(machine.most_state_bytes())));
+        let bytes = self.call_infallible(bytes).await.or(Err(SnapshotError::Interrupted))?;
+        if MemoryReport::of_process().is_some_and(|memory| !memory.has_room_for(bytes as u64)) {
+            return Err(error.into());
         }
+
+        tracing::warn!(%error, "a copy of a group's state takes memory, since the disk refuses it");
+        self.encode_into(Spool::new(None, SpoolPurpose::Scratch)).await
     }
 
-    async fn encode_into(
-        &self,
-        spool: Spool,
-    ) -> Option<Result<Result<Blob, StateError>, StorageError>> {
+    async fn encode_into(&self, spool: Spool) -> Result<Blob, SnapshotError> {
         let guard = self.0.encoding.clone().lock_owned().await;
         let draft =
             self.0.raft.with_state_machine(|machine| Box::pin(std::future::ready(machine.draft())));
-        let Ok(Some(draft)) = self.call_infallible(draft).await else { return None };
+        let Ok(Some(draft)) = self.call_infallible(draft).await else {
+            return Err(SnapshotError::Interrupted);
+        };
 
         let filled = spool.fill(&self.0.tasks, move |out| {
             let _guard = guard;
             draft.state.into_inner().encode(out)
         });
-        Box::pin(filled).await
+        let encoded = Box::pin(filled).await.ok_or(SnapshotError::Interrupted)?;
+        Ok(encoded??)
     }
 
     /// Makes a snapshot now, unless one is being made.

@@ -109,7 +109,8 @@ impl<M: StateMachine> Group<M> {
 
     /// Reads this member's state, like a [`Consistency::Weak`] query. Once the group has ended on
     /// this node it shows the last state; if the group was never joined, the initial state. After a
-    /// command has panicked, it blocks until the state is rebuilt.
+    /// command has panicked, it blocks its thread until the state is rebuilt. So it does while a member that
+    /// [lacks the memory](crate::guide::storage#memory) for two states loads a snapshot.
     ///
     /// The closure should be quick, because this member applies no command while it runs. It must
     /// not call `read` or [`query`](Group::query) on the group: pending commands would wait for the

@@ -72,6 +72,9 @@ pub(crate) trait ErasedMachine: Send + Sync {
     /// is unchanged.
     fn restore(&mut self, bytes: BlobSlice<'_>, index: Index) -> Result<(), DecodeError>;
 
+    /// Frees the state ahead of a restore. Readers wait until the next `publish`, as after a panic.
+    fn release(&mut self) {}
+
     /// Like [`Self::restore`], before [`Self::set_format`] with this binding. `is_same` is true if only the
     /// format of the state changes.
     fn load(

@@ -98,12 +98,12 @@ struct IndexedState<M> {
     state: Arc<M>,
     /// The index of the last applied command.
     index: Index,
-    /// Present from a panic until the state is rebuilt; readers wait for it to be set.
+    /// Present from a panic or a release until the state is rebuilt; readers wait for it to be set.
     rebuilt: Option<Arc<OnceLock<()>>>,
 }
 
 impl<M> PublishedState<M> {
-    /// Reads the state, blocking while it is rebuilt after a panic. `read` should be quick, because
+    /// Reads the state, blocking while it is rebuilt after a panic or a release. `read` should be quick, because
     /// no command is applied while it runs.
     pub(crate) fn read<R>(&self, read: impl FnOnce(&M, Index) -> R) -> R {
         loop {
@@ -149,7 +149,7 @@ pub(crate) struct MachineHost<M> {
     handles: Option<PublishedState<M>>,
     /// Responses are encoded here.
     scratch: BytesMut,
-    /// From a panic until readers are admitted again: the last command that they may have seen.
+    /// From a panic or a release until readers are admitted again: the last command that they may have seen.
     torn_after: Option<Index>,
     /// The zone of all members.
     zone: Option<&'static ZoneLabel>,
@@ -415,6 +415,13 @@ impl<M: StateMachine> ErasedMachine for MachineHost<M> {
         let state = state.map_err(refused)??;
         self.replace(Arc::new(state), index);
         Ok(())
+    }
+
+    fn release(&mut self) {
+        let index = self.published.index();
+        self.torn_after.get_or_insert(index);
+        self.published.change().rebuilt.get_or_insert_default();
+        self.replace(self.start.clone(), index);
     }
 
     /// The code of a hand-written machine sees the emptied collections, so its trial would prove nothing.

@@ -78,6 +78,24 @@ fn machine_applies_reads_snapshots_and_restores() {
 }
 
 #[test]
+fn released_state_is_freed_and_readers_wait_for_the_next() {
+    let mut hosted = MachineHost::new(Sum(0));
+    let published = hosted.published();
+    apply(&mut hosted, &mut context(), run(&[&[5]])).1.unwrap();
+    let old = Arc::downgrade(&published.current());
+
+    hosted.release();
+    assert_eq!(old.strong_count(), 0);
+    let (sender, seen) = std::sync::mpsc::channel();
+    std::thread::spawn(move || sender.send(published.read(|sum, _| sum.0)));
+    assert!(seen.recv_timeout(std::time::Duration::from_millis(100)).is_err());
+
+    hosted.restore((&encode_state(&8_u64).unwrap()).into(), Index(2)).unwrap();
+    hosted.publish(Index(2));
+    assert_eq!(seen.recv().unwrap(), 8);
+}
+
+#[test]
 fn commands_of_one_call_are_all_applied_or_none() {
     let mut hosted = MachineHost::new(Sum(0));
     let mut ctx = context();

@@ -388,6 +388,24 @@ impl Replica {
         self.load(status, machine, out)
     }
 
+    /// Like [`Self::restore`], but frees the present state first, and lets readers wait. The snapshot must
+    /// [pass its trial](Self::passes_trial): it is then one of the current machine, and only a failing read
+    /// refuses it. After an error the replica must be dropped, and readers see the initial state.
+    pub(crate) fn restore_in_place(
+        &mut self,
+        bytes: BlobSlice<'_>,
+        out: &mut Vec<ApplyOutcome>,
+    ) -> Result<(), RestoreError> {
+        self.savepoint = None;
+        self.checkpoint = None;
+        self.machine.release();
+
+        self.restore(bytes, out)?;
+        let index = self.index();
+        self.machine.publish(index);
+        Ok(())
+    }
+
     /// Like [`Self::restore`], for a replica that only tries the machine's part.
     pub(crate) fn restore_machine(&mut self, bytes: BlobSlice<'_>) -> Result<(), RestoreError> {
         let (status, machine) = snapshot::split(bytes, false)?;

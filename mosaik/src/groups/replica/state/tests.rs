@@ -265,6 +265,22 @@ fn a_replica_is_rebuilt_from_a_snapshot_and_the_items_since() {
 }
 
 #[test]
+fn restore_in_place_admits_readers_to_the_new_state() {
+    let mut source = opened();
+    calls(&mut source, 1, &[&[WRITE(7)]]);
+    let snapshot = source.freeze().encode().unwrap().to_bytes();
+
+    let host = MachineHost::new(Journal::default());
+    let published = host.published();
+    let mut replica = Replica::new(Box::new(host), GroupId::zero(), NetworkId::zero());
+    // The second snapshot has the index that readers already know.
+    for _ in 0..2 {
+        replica.restore_in_place((&snapshot).into(), &mut Vec::new()).unwrap();
+        assert_eq!(published.read(|journal, _| journal.lines.clone()), [(1, 7)]);
+    }
+}
+
+#[test]
 fn a_panic_at_a_completed_command_ends_the_rebuild() {
     let mut replica = opened();
     let snapshot = replica.freeze().encode().unwrap().to_bytes();

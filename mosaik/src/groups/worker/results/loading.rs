@@ -14,14 +14,14 @@ use tokio::{
 use super::{ResultsInputs, checkpoints::Checkpoints, hashing::digest_of};
 use crate::{
     groups::{
-        Access, Consistency, GroupEvent, MemberState,
+        Access, BackupError, Consistency, GroupEvent, MemberState,
         commands::{
             applier::ReplicaApplier,
             backup::encode_backup,
             notices::{WorkerNotice, notify_leader},
             requests::encode,
         },
-        consensus::raft::{CommitHold, FreshSnapshot, RaftNode, SnapshotPurpose},
+        consensus::raft::{CommitHold, FreshSnapshot, RaftNode, SnapshotError, SnapshotPurpose},
         member::results::{CheckpointId, ResultsEntry},
         storage::DiskStore,
         types::{ids::MemberId, index::Term},
@@ -37,6 +37,9 @@ const COMPARISON: Duration = Duration::from_secs(2);
 const REPEAT: Duration = Duration::from_secs(2);
 /// The time for a load, during which the member applies nothing. It doubles after each that fails.
 const LOAD_TIMEOUTS: Backoff = Backoff::new(Duration::from_secs(60), Duration::from_secs(3600));
+/// A load gets a second more for each this many bytes of the member's last snapshot. The leader encodes as many,
+/// and the member receives, verifies and decodes them.
+const LOADED_PER_SECOND: u64 = 10_000_000;
 /// The most snapshots that a leader holds for loads. Further members wait.
 const MAX_SENT: usize = 2;
 
@@ -145,7 +148,8 @@ impl StateLoader {
     fn spawn_load(&mut self, node: &RaftNode, load: StateLoad) {
         let running = Arc::new(());
         self.running = Arc::downgrade(&running);
-        let limit = self.timeouts.pause();
+        let bytes = node.export_snapshot().bytes.len() as u64;
+        let limit = self.timeouts.pause() + Duration::from_secs(bytes / LOADED_PER_SECOND);
 
         node.tasks().spawn("groups.load", async move {
             if let Err(error) = load.run(limit).await {
@@ -174,13 +178,19 @@ impl StateLoad {
         let Self { core, node, term, store, nonce } = self;
 
         let mut kept = String::new();
-        // A state that cannot be encoded must still be cured.
-        if let Some(store) = store
-            && let Ok((_, backup)) = encode_backup(core, Consistency::Weak).await
-        {
-            let path =
-                store.keep_backup(node.me(), backup).await.map_err(|error| error.to_string())?;
-            kept = format!("; its own is kept in {}", path.display());
+        if let Some(store) = store {
+            match encode_backup(core, Consistency::Weak).await {
+                Ok((_, backup)) => {
+                    let path = store
+                        .keep_backup(node.me(), backup)
+                        .await
+                        .map_err(|error| error.to_string())?;
+                    kept = format!("; its own is kept in {}", path.display());
+                }
+                Err(BackupError::Io(error)) => return Err(error.to_string()),
+                // A state that cannot be encoded must still be cured.
+                Err(_) => {}
+            }
         }
 
         let before = core.results().update(|state| {
@@ -276,6 +286,12 @@ async fn send_state(
 
     let sent = match snapshot.encode(SnapshotPurpose::Transfer, core.tasks()).await {
         Ok(snapshot) => snapshot.send(to).await.map_err(|error| error.to_string()),
+        Err(SnapshotError::Storage(error)) => {
+            let config = core.config();
+            tracing::warn!(group = %config.id.fmt_short(), %to, %error, "{} cannot send its state to a member whose own differs; \
+                free space on this node, or repair its disk", config.title.name);
+            Err(error.to_string())
+        }
         Err(error) => Err(error.to_string()),
     };
     commit_blank(node).await;
