@@ -216,8 +216,8 @@ pub enum Subcommand {
     /// If one fails, the command goes on with the others, and exits with 1.
     ///
     /// A member refuses if its state differs from the group's, or while --await-restore keeps it
-    /// waiting. It serves two backups or restores at a time, and holds all of a backup in memory
-    /// during the transfer.
+    /// waiting. It serves two backups or restores at a time, and holds all of a backup during the
+    /// transfer: in a file if the group is on disk and that has room, and else in memory.
     Backup {
         #[command(flatten)]
         args: BackupArgs,

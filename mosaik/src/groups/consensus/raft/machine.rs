@@ -327,9 +327,12 @@ impl Machine {
         size.unwrap_or_else(|| self.current.len())
     }
 
-    /// Like [`Self::state_bytes`], if all of the log since the last snapshot has added to the state.
-    pub(super) fn most_state_bytes(&self) -> usize {
-        self.state_bytes().saturating_add(self.since.bytes)
+    /// Estimates the memory of a backup without a file. All of the log since the last snapshot may have added
+    /// to the state. That of a state machine is also joined into one piece, and decoded as a check.
+    pub(super) fn backup_bytes(&self) -> usize {
+        let is_collection = self.replicated.as_ref().is_some_and(|state| state.shares_snapshots());
+        let copies = if is_collection { 1 } else { 3 };
+        self.state_bytes().saturating_add(self.since.bytes).saturating_mul(copies)
     }
 
     /// Freezes the state and queues it for a snapshot, unless one is already queued.

@@ -425,9 +425,11 @@ impl RaftNode {
         let bytes = self
             .0
             .raft
-            .with_state_machine(|machine| Box::pin(std::future::ready(machine.most_state_bytes())));
+            .with_state_machine(|machine| Box::pin(std::future::ready(machine.backup_bytes())));
         let bytes = self.call_infallible(bytes).await.or(Err(SnapshotError::Interrupted))?;
         if MemoryReport::of_process().is_some_and(|memory| !memory.has_room_for(bytes as u64)) {
+            tracing::warn!(%error, bytes, "a copy of a group's state fits neither the disk nor the memory; \
+                free space, or use another member for a backup");
             return Err(error.into());
         }
 
