@@ -3,7 +3,8 @@
 # They are filled. While a client pays, one is replaced, a fix is rolled out, and a backup is made, which
 # new members restore. It fails if the kernel kills a member, or an acknowledged write is missing.
 #
-# Needs the right to create control groups, and exits with 77 without it. The disk needs 12 times the state.
+# Needs the right to create control groups, and exits with 77 without it. The disk must hold each
+# member's log and several copies of its state.
 # NODE and MOSAIK may name programs that are already built.
 set -euo pipefail
 cd "$(dirname "$0")/.."

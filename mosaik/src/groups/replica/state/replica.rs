@@ -389,8 +389,8 @@ impl Replica {
     }
 
     /// Like [`Self::restore`], but frees the present state first, and lets readers wait. The snapshot must
-    /// [pass its trial](Self::passes_trial): it is then one of the current machine, and only a failing read
-    /// refuses it. After an error the replica must be dropped, and readers see the initial state.
+    /// [pass its trial](Self::passes_trial): it is then one of the current machine, and its values can be
+    /// decoded. After an error the replica must be dropped, and readers see the initial state.
     pub(crate) fn restore_in_place(
         &mut self,
         bytes: BlobSlice<'_>,
