@@ -16,6 +16,7 @@ use super::{
     admission::{AppendAdmission, AppendValidator},
     append::decode_append,
     errors::RaftServeError,
+    log::content_len,
     messages::{WireAppendResponse, WireVote, encode},
     node::RaftNode,
     type_config::{AppendRequest, AppendResult, Vote},
@@ -24,12 +25,15 @@ use super::{
 };
 use crate::groups::types::ids::MemberId;
 
-/// The most requests of one stream that wait for openraft. At the limit, the stream is not read.
+/// The most requests of one stream that wait for openraft, and the most bytes of their entries. At either limit,
+/// the stream is not read. A write to the disk holds a second copy of those bytes.
 const MAX_PENDING: usize = 64;
+const MAX_PENDING_BYTES: usize = 8 << 20;
 
 /// An append that was submitted to openraft.
 struct SubmittedAppend {
     leader: MemberId,
+    bytes: usize,
     /// The append contradicts committed entries, so only its vote was submitted.
     is_impossible: bool,
     response: BoxFuture<'static, Result<AppendResult, RaftServeError>>,
@@ -120,8 +124,13 @@ impl AppendReceiver {
         }
     }
 
+    fn has_room(&self) -> bool {
+        self.pending.len() < MAX_PENDING
+            && self.pending.iter().map(|append| append.bytes).sum::<usize>() < MAX_PENDING_BYTES
+    }
+
     fn take_requests(&mut self, cx: &mut Context<'_>) {
-        while self.ended.is_none() && self.pending.len() < MAX_PENDING {
+        while self.ended.is_none() && self.has_room() {
             if let Some(request) = self.waiting.take() {
                 self.admit(request, cx);
                 if self.waiting.is_some() {
@@ -157,6 +166,7 @@ impl AppendReceiver {
     /// Submits a request. The first poll enqueues it in openraft, which keeps the stream's order.
     fn submit(&mut self, request: AppendRequest, is_impossible: bool, cx: &mut Context<'_>) {
         let leader = request.vote.leader_id.voted_for;
+        let bytes = request.entries.iter().map(content_len).sum();
         let node = self.node.clone();
         let response =
             async move { Ok(node.call_infallible(node.raft().append_entries(request)).await?) };
@@ -165,7 +175,7 @@ impl AppendReceiver {
             Poll::Ready(response) => std::future::ready(response).boxed(),
             Poll::Pending => response,
         };
-        self.pending.push_back(SubmittedAppend { leader, is_impossible, response });
+        self.pending.push_back(SubmittedAppend { leader, bytes, is_impossible, response });
     }
 }
 
