@@ -65,6 +65,23 @@ async fn a_lone_member_leads_and_applies() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn weak_query_waits_for_a_released_state_without_a_thread() {
+    use replica::machine::{ErasedMachine, MachineHost};
+
+    let nodes = nodes(1).await;
+    let group = join(&nodes[0]);
+    within(10, group.when().online()).await;
+    let mut loading = MachineHost::again(Sum(7).into(), group.shared().published().clone());
+    loading.reveal();
+    loading.release();
+
+    let mut query = Box::pin(group.query((), Consistency::Weak));
+    assert!(timeout(Duration::from_secs(1), &mut query).await.is_err());
+    loading.publish(Index::zero());
+    assert_eq!(within(1, query).await.unwrap(), 7);
+}
+
+#[tokio::test(start_paused = true)]
 async fn three_members_found_a_group_and_apply_the_same() {
     let nodes = nodes(3).await;
     let groups: Vec<_> = nodes.iter().map(join).collect();

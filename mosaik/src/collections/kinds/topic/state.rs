@@ -105,7 +105,7 @@ pub(super) fn source<T: Value>(
     field: u32,
     current: CurrentState<TopicState<T>>,
 ) -> OutboxSource<TopicItem<T>> {
-    OutboxSource::new(core, &[name], address(field), move || current().outbox)
+    OutboxSource::new(core, &[name], address(field), move || Ok(current().outbox))
 }
 
 impl<T: Value> CollectionKind for TopicKind<T> {

@@ -1,12 +1,15 @@
 //! Weak and linearizable reads of a group's state.
 
-use futures::{Stream, stream};
+use futures::{Stream, StreamExt, future::OptionFuture, stream};
 
 use super::{Group, sync::SyncFuture};
 use crate::{
     groups::{
-        Access, handles::error::QueryError, member::committed::QueryResultAt,
-        replica::machine::StateMachine, services::clients::query::strong,
+        Access,
+        handles::error::QueryError,
+        member::committed::QueryResultAt,
+        replica::machine::{Rebuild, StateMachine},
+        services::clients::query::strong,
         types::config::Consistency,
     },
     system::panics::confidentially,
@@ -16,7 +19,7 @@ use crate::{
 /// The progress of a query when [`Group::query`] returns its future.
 enum QueryProgress<M: StateMachine> {
     Done(Result<QueryResultAt<M>, QueryError<M>>),
-    /// A strong query, which runs once this member has caught up.
+    /// It runs once this member has caught up, or has rebuilt its state.
     Waiting(M::Query, SyncFuture<Option<QueryResultAt<M>>>),
 }
 
@@ -32,8 +35,9 @@ impl<M: StateMachine> Group<M> {
     /// share one confirmation. An [unconfirmed](crate::guide::upgrading) member lets the leader run it.
     ///
     /// Queries and commands exclude each other on a member. A query waits while up to 64 commands,
-    /// or one batch, are applied, and while the state is rebuilt after a command has panicked. A
-    /// query that itself calls the group through a handle may deadlock.
+    /// or one batch, are applied. While the state is rebuilt after a command has panicked, or is
+    /// [loaded in place](crate::guide::storage#memory), even a weak query runs only when its future is
+    /// polled after that. A query that itself calls the group through a handle may deadlock.
     ///
     /// Cancel safe: a query changes nothing.
     ///
@@ -76,7 +80,18 @@ impl<M: StateMachine> Group<M> {
             Consistency::Weak if !shared.core().serves(Access::WeakRead) => {
                 QueryProgress::Done(Err(QueryError::Offline(query)))
             }
-            Consistency::Weak => QueryProgress::Done(Ok(shared.query(query))),
+            Consistency::Weak => match shared.published().rebuild() {
+                None => QueryProgress::Done(Ok(shared.query(query))),
+                Some(rebuild) => {
+                    let member = shared.clone();
+                    let asked = query.clone();
+                    let pending = async move {
+                        rebuild.ended().await;
+                        (!member.has_ended()).then(|| member.query(asked))
+                    };
+                    QueryProgress::Waiting(query, SyncFuture::new(pending))
+                }
+            },
             Consistency::Strong => {
                 let pending = self.strong_query(query.clone());
                 QueryProgress::Waiting(query, pending)
@@ -159,7 +174,13 @@ impl<M: StateMachine> Group<M> {
         let ended = self.core().tasks().token().clone();
         let is_in_zone = self.core().config().zone.is_some();
         let read = move || confidentially(is_in_zone, || published.read(|state, _| view(state)));
-        Watching::new(read, self.state_changes(), ended)
+
+        // A wait for a rebuild would otherwise block the thread in `read`.
+        let published = self.shared().published().clone();
+        let changes = self
+            .state_changes()
+            .then(move |()| OptionFuture::from(published.rebuild().map(Rebuild::ended)));
+        Watching::new(read, changes.map(drop), ended)
     }
 
     /// Returns a stream that yields after each change of this member's state.

@@ -4,6 +4,7 @@ use std::sync::{Arc, OnceLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::{Bytes, BytesMut};
 use serde::Serialize;
+use tokio::sync::SetOnce;
 
 use super::{
     ApplyContext, ErasedMachine, FrozenMachine, MachinePanic, ResponseSink, RewindableMachine,
@@ -98,8 +99,21 @@ struct IndexedState<M> {
     state: Arc<M>,
     /// The index of the last applied command.
     index: Index,
-    /// Present from a panic or a release until the state is rebuilt; readers wait for it to be set.
-    rebuilt: Option<Arc<OnceLock<()>>>,
+    /// Present from a panic or a release until the state is rebuilt.
+    rebuild: Option<Arc<Rebuild>>,
+}
+
+/// The time in which a state cannot be read. Both fields are set at its end.
+#[derive(Debug, Default)]
+pub(crate) struct Rebuild {
+    for_threads: OnceLock<()>,
+    for_tasks: SetOnce<()>,
+}
+
+impl Rebuild {
+    pub(crate) async fn ended(self: Arc<Self>) {
+        self.for_tasks.wait().await;
+    }
 }
 
 impl<M> PublishedState<M> {
@@ -108,10 +122,20 @@ impl<M> PublishedState<M> {
     pub(crate) fn read<R>(&self, read: impl FnOnce(&M, Index) -> R) -> R {
         loop {
             let view = self.view();
-            let Some(rebuilt) = view.rebuilt.clone() else { return read(&view.state, view.index) };
+            let Some(rebuild) = view.rebuild.clone() else { return read(&view.state, view.index) };
             drop(view);
-            rebuilt.wait();
+            rebuild.for_threads.wait();
         }
+    }
+
+    /// Like [`Self::read`], but returns the rebuild in place of blocking.
+    pub(crate) fn try_read<R>(&self, read: impl FnOnce(&M, Index) -> R) -> Result<R, Arc<Rebuild>> {
+        let view = self.view();
+        view.rebuild.clone().map_or_else(|| Ok(read(&view.state, view.index)), Err)
+    }
+
+    pub(crate) fn rebuild(&self) -> Option<Arc<Rebuild>> {
+        self.view().rebuild.clone()
     }
 
     /// Returns the state without holding commands back. It is half changed right after a panic.
@@ -163,7 +187,7 @@ impl<M: StateMachine> MachineHost<M> {
     }
 
     pub(crate) fn begin(start: Arc<M>) -> Self {
-        let view = IndexedState { state: start.clone(), index: Index::zero(), rebuilt: None };
+        let view = IndexedState { state: start.clone(), index: Index::zero(), rebuild: None };
         let published = PublishedState(Arc::new(RwLock::new(view)));
         Self {
             start,
@@ -229,7 +253,7 @@ impl<M: StateMachine> MachineHost<M> {
         let seen = std::mem::replace(&mut view.index, ctx.index().prev());
         if more.is_err() {
             self.torn_after.get_or_insert(seen);
-            view.rebuilt.get_or_insert_default();
+            view.rebuild.get_or_insert_default();
         }
         more
     }
@@ -420,7 +444,7 @@ impl<M: StateMachine> ErasedMachine for MachineHost<M> {
     fn release(&mut self) {
         let index = self.published.index();
         self.torn_after.get_or_insert(index);
-        self.published.change().rebuilt.get_or_insert_default();
+        self.published.change().rebuild.get_or_insert_default();
         self.replace(self.start.clone(), index);
     }
 
@@ -516,9 +540,10 @@ impl<M: StateMachine> RewindableMachine for MachineHost<M> {
 impl<M> MachineHost<M> {
     fn admit_readers(&mut self) {
         if self.torn_after.take().is_some()
-            && let Some(rebuilt) = self.published.change().rebuilt.take()
+            && let Some(rebuild) = self.published.change().rebuild.take()
         {
-            rebuilt.get_or_init(|| ());
+            rebuild.for_threads.get_or_init(|| ());
+            rebuild.for_tasks.set(()).ok();
         }
     }
 }

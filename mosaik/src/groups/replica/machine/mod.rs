@@ -24,7 +24,7 @@ pub use encoding::{SnapshotReader, SnapshotWriter, decode_state, digest_state, e
 pub(crate) use erased::{
     ErasedMachine, FrozenMachine, MachinePanic, ResponseSink, RewindableMachine, SavedState,
 };
-pub(crate) use host::{MachineHost, PublishedState};
+pub(crate) use host::{MachineHost, PublishedState, Rebuild};
 pub use migration::Migration;
 pub(crate) use migration::machine_formats;
 pub use noop::NoOp;

@@ -86,6 +86,8 @@ fn released_state_is_freed_and_readers_wait_for_the_next() {
 
     hosted.release();
     assert_eq!(old.strong_count(), 0);
+    let mut waiting = Box::pin(published.try_read(|sum, _| sum.0).unwrap_err().ended());
+    assert_eq!(futures::FutureExt::now_or_never(&mut waiting), None);
     let (sender, seen) = std::sync::mpsc::channel();
     std::thread::spawn(move || sender.send(published.read(|sum, _| sum.0)));
     assert!(seen.recv_timeout(std::time::Duration::from_millis(100)).is_err());
@@ -93,6 +95,7 @@ fn released_state_is_freed_and_readers_wait_for_the_next() {
     hosted.restore((&encode_state(&8_u64).unwrap()).into(), Index(2)).unwrap();
     hosted.publish(Index(2));
     assert_eq!(seen.recv().unwrap(), 8);
+    assert_eq!(futures::FutureExt::now_or_never(waiting), Some(()));
 }
 
 #[test]

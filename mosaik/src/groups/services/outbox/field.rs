@@ -6,13 +6,13 @@ use super::OutboxSource;
 use crate::groups::{
     MemberState, StateMachine, StateMachineMessage,
     replica::{
-        machine::{PublishedState, outbox::OutboxField},
+        machine::{PublishedState, Rebuild, outbox::OutboxField},
         outbox::{Keep, command::OutboxAddress},
     },
     services::clients::ClientAccess,
 };
 
-type WithOutbox = dyn Fn(&mut dyn FnMut(&dyn Any)) + Send + Sync;
+type WithOutbox = dyn Fn(&mut dyn FnMut(&dyn Any)) -> Result<(), Arc<Rebuild>> + Send + Sync;
 
 /// A field of a member's state, without the types of the machine and of the items.
 pub(crate) struct PublishedField {
@@ -29,7 +29,7 @@ impl PublishedField {
         Self {
             names,
             keep,
-            with: Box::new(move |read| state.read(|machine, _| read(get(machine)))),
+            with: Box::new(move |read| state.try_read(|machine, _| read(get(machine)))),
         }
     }
 
@@ -37,8 +37,8 @@ impl PublishedField {
         let Self { names, with, .. } = self;
         OutboxSource::new(core, names, OutboxAddress::of_field(names[0]), move || {
             let mut current = None;
-            with(&mut |outbox| current = outbox.downcast_ref().cloned());
-            current.expect("the item type comes from the same field")
+            with(&mut |outbox| current = outbox.downcast_ref().cloned())?;
+            Ok(current.expect("the item type comes from the same field"))
         })
     }
 }

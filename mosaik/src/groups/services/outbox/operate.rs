@@ -64,7 +64,7 @@ pub(super) async fn cursors<S: OutboxItem>(
 ) -> Result<Vec<CursorReport>, CursorError> {
     if let Some((name, change)) = change {
         wait_until_current(&core).await.ok_or(CursorError::Offline)?;
-        let outbox = (source.current)();
+        let outbox = source.current().await;
         let done = source.cursor(&outbox, &name).ok_or(CursorError::UnknownName)?;
 
         let address = &source.address;
@@ -88,7 +88,7 @@ pub(super) async fn cursors<S: OutboxItem>(
         }
     }
 
-    let outbox = (source.current)();
+    let outbox = source.current().await;
     let reports = source.lags(&outbox).filter_map(|(name, lag)| {
         let done = source.cursor(&outbox, name)?;
         Some(CursorReport { name: name.into(), done, lag, skipped: outbox.skipped_by(name) })

@@ -19,8 +19,8 @@ pub(super) async fn must_claim_again<S: OutboxItem>(
 ) -> Option<bool> {
     // A subscriber without a name has no cursor to return to, and may pass any offset.
     let may_be_undone = match holder {
-        Some(_) => (source.current)().lacks(after),
-        None => is_future(core, &(source.current)(), after),
+        Some(_) => source.current().await.lacks(after),
+        None => is_future(core, &source.current().await, after),
     };
     if !may_be_undone {
         return Some(false);
@@ -35,7 +35,7 @@ async fn check_on_current_state<S: OutboxItem>(
     holder: Option<&(String, u64)>,
 ) -> Option<bool> {
     wait_until_current(core).await?;
-    let outbox = (source.current)();
+    let outbox = source.current().await;
     let config = core.config();
     if is_future(core, &outbox, after) && core.health().should_log_rejection("offset") {
         tracing::warn!(group = %config.id.fmt_short(), offset = %after, "{} has a subscriber whose offset is ahead of its time, and which may miss items; start it from a current offset, or after a restore run `mosaik groups raise-tokens`", config.title.name);

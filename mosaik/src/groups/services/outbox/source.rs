@@ -22,6 +22,7 @@ use crate::{
         Access, GroupConfig, MemberState, StateMachineMessage, Term,
         replica::{
             format::MAX_FORMAT_BYTES,
+            machine::Rebuild,
             outbox::{ClaimStatus, Keep, Offset, Outbox, command::OutboxAddress},
         },
         services::{
@@ -104,7 +105,8 @@ pub struct OutboxReport {
 pub(crate) trait OutboxContent: Send + Sync {
     fn name(&self) -> &'static str;
 
-    fn report(&self) -> OutboxReport;
+    /// Returns `None` while the state is rebuilt.
+    fn report(&self) -> Option<OutboxReport>;
 
     /// Returns true if items are kept until this subscriber is done with them.
     fn awaits(&self, subscriber: &str) -> bool;
@@ -121,8 +123,8 @@ pub(crate) trait OutboxContent: Send + Sync {
 
     fn schema(&self) -> Arc<Schema>;
 
-    /// At the leader: returns true if the sender holds the lease.
-    fn apply_lease(&self, request: LeaseRequest, term: Term) -> bool;
+    /// At the leader: returns true if the sender holds the lease, and `None` while the state is rebuilt.
+    fn apply_lease(&self, request: LeaseRequest, term: Term) -> Option<bool>;
 
     /// Like [`OutboxSource::read`], with each item encoded.
     fn read_encoded(&self, after: Option<Offset>) -> BoxFuture<'_, Option<OutboxBatch<Bytes>>>;
@@ -147,7 +149,8 @@ impl Outboxes {
 
     fn sample(core: &MemberState, sample: &mut Sample) {
         let outboxes = core.service::<Self>().all();
-        let lags = outboxes.iter().flat_map(|outbox| outbox.report().lags);
+        let lags =
+            outboxes.iter().filter_map(|outbox| outbox.report()).flat_map(|report| report.lags);
         let longest = lags.map(|(_, lag)| lag).max().unwrap_or(0);
         sample.of(core.config().id, &telemetry::GROUP_OUTBOX_LAG, longest);
     }
@@ -160,7 +163,7 @@ pub(crate) struct OutboxSource<S: Clone> {
     /// Its name, and then its aliases.
     names: Arc<[&'static str]>,
     pub(super) address: OutboxAddress,
-    pub(super) current: Arc<dyn Fn() -> Outbox<S> + Send + Sync>,
+    try_current: Arc<dyn Fn() -> Result<Outbox<S>, Arc<Rebuild>> + Send + Sync>,
     /// Used only in the copy that the member has started.
     leases: Arc<Mutex<LeaseTable>>,
     /// The subscribers for which items are kept. Set only in that copy too.
@@ -247,15 +250,26 @@ impl<S: OutboxItem> OutboxSource<S> {
         core: &Arc<MemberState>,
         names: &[&'static str],
         address: OutboxAddress,
-        current: impl Fn() -> Outbox<S> + Send + Sync + 'static,
+        try_current: impl Fn() -> Result<Outbox<S>, Arc<Rebuild>> + Send + Sync + 'static,
     ) -> Self {
         Self {
             core: Arc::downgrade(core),
             names: names.into(),
             address,
-            current: Arc::new(current),
+            try_current: Arc::new(try_current),
             leases: Arc::new(Mutex::new(LeaseTable::new(Term::default(), Instant::now()))),
             awaited: Arc::default(),
+        }
+    }
+
+    /// Waits while the state is rebuilt.
+    pub(super) async fn current(&self) -> Outbox<S> {
+        loop {
+            let rebuild = match (self.try_current)() {
+                Ok(outbox) => return outbox,
+                Err(rebuild) => rebuild,
+            };
+            rebuild.ended().await;
         }
     }
 
@@ -328,14 +342,14 @@ impl<S: OutboxItem> OutboxSource<S> {
         });
     }
 
-    /// Returns `None` unless a member has sent it.
+    /// Returns `None` unless a member has sent it, and the state can be read.
     fn on_ended_claim(&self, claim: EndedClaim, sender: PeerId) -> Option<()> {
         let core = self.core.upgrade()?;
         if !is_bonded(&core, sender) {
             return None;
         }
 
-        let outbox = (self.current)();
+        let outbox = (self.try_current)().ok()?;
         self.leases.lock().add_ended(claim, &outbox);
         Some(())
     }
@@ -346,8 +360,8 @@ impl<S: OutboxItem> OutboxSource<S> {
         let status = core.condition();
         if status.leads(core.local()) {
             let started = self.started(&core)?;
-            let ended = EndedClaim::of(&request, &(self.current)());
-            let is_granted = started.apply_lease(request, status.term);
+            let ended = EndedClaim::of(&request, &self.current().await);
+            let is_granted = started.apply_lease(request, status.term)?;
             if is_granted && let Some(claim) = ended {
                 Box::pin(claim.announce(&core, self.name())).await;
             }
@@ -370,7 +384,7 @@ impl<S: OutboxItem> OutboxSource<S> {
         let core = self.core.upgrade()?;
         wait_until_current(&core).await?;
 
-        let outbox = (self.current)();
+        let outbox = self.current().await;
         Some(SkippedList {
             offsets: outbox.skipped_by(&subscriber),
             takes_more: outbox.takes_skip_marks(),
@@ -418,7 +432,7 @@ impl<S: OutboxItem> OutboxSource<S> {
         };
         if let Some(after) = after {
             // The claim may be missing only because this member has not applied it yet.
-            if claim(&(self.current)()) == Some(ClaimStatus::Unclaimed) {
+            if claim(&self.current().await) == Some(ClaimStatus::Unclaimed) {
                 wait_until_current(&core).await?;
             }
 
@@ -428,7 +442,7 @@ impl<S: OutboxItem> OutboxSource<S> {
             }
 
             let has_news = || {
-                let outbox = (self.current)();
+                let Ok(outbox) = (self.try_current)() else { return true };
                 outbox.end() > after
                     || claim(&outbox).is_some_and(|status| status != ClaimStatus::Held)
             };
@@ -437,7 +451,7 @@ impl<S: OutboxItem> OutboxSource<S> {
             wait_until_current(&core).await?;
         }
 
-        let outbox = (self.current)();
+        let outbox = self.current().await;
         let after = after.unwrap_or(outbox.end());
         #[cfg(any(test, feature = "faults"))]
         let after = match crate::test_hooks::faults::is_present(
@@ -476,11 +490,11 @@ impl<S: OutboxItem> OutboxContent for OutboxSource<S> {
         self.awaited.contains(&subscriber)
     }
 
-    fn report(&self) -> OutboxReport {
-        let outbox = (self.current)();
+    fn report(&self) -> Option<OutboxReport> {
+        let outbox = (self.try_current)().ok()?;
         let mut lags = Vec::from_iter(self.lags(&outbox));
         lags.sort_by_key(|(_, lag)| Reverse(*lag));
-        OutboxReport {
+        Some(OutboxReport {
             name: self.name().into(),
             len: outbox.len() as u64,
             subscribers: lags.len() as u64,
@@ -489,7 +503,7 @@ impl<S: OutboxItem> OutboxContent for OutboxSource<S> {
                 .take(MAX_REPORTED)
                 .map(|(name, lag)| ((*name).into(), *lag))
                 .collect(),
-        }
+        })
     }
 
     fn cursors(
@@ -501,7 +515,7 @@ impl<S: OutboxItem> OutboxContent for OutboxSource<S> {
     }
 
     fn last_subscriber(&self) -> Option<(String, u64)> {
-        let outbox = (self.current)();
+        let outbox = (self.try_current)().ok()?;
         let (name, _) = self.lags(&outbox).max_by_key(|(_, lag)| *lag)?;
         // Items that no command has pushed have no time.
         let (next, _) =
@@ -513,8 +527,8 @@ impl<S: OutboxItem> OutboxContent for OutboxSource<S> {
         checked_schema_of::<S::Value>()
     }
 
-    fn apply_lease(&self, request: LeaseRequest, term: Term) -> bool {
-        let outbox = (self.current)();
+    fn apply_lease(&self, request: LeaseRequest, term: Term) -> Option<bool> {
+        let outbox = (self.try_current)().ok()?;
         let mut leases = self.leases.lock();
         if leases.term != term {
             leases.begin_term(term, Instant::now());
@@ -525,7 +539,7 @@ impl<S: OutboxItem> OutboxContent for OutboxSource<S> {
         if is_granted && let Some(claim) = ended {
             leases.add_ended(claim, &outbox);
         }
-        is_granted
+        Some(is_granted)
     }
 
     fn read_encoded(&self, after: Option<Offset>) -> BoxFuture<'_, Option<OutboxBatch<Bytes>>> {

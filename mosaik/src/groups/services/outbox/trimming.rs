@@ -190,7 +190,7 @@ impl<T: Clone> Trimmer<T> {
 impl<T: OutboxItem> Schedule for Trimmer<T> {
     async fn run_due(&mut self) -> Option<Duration> {
         self.applied.mark_unchanged();
-        let outbox = (self.source.current)();
+        let outbox = self.source.current().await;
         while !self.retention.measure(&outbox) {
             tokio::task::yield_now().await;
         }
