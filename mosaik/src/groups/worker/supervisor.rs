@@ -178,13 +178,20 @@ pub(crate) async fn serve(parts: &mut WorkerParts) -> Result<(), FailureCause> {
             _ if core.tasks().token().is_cancelled() => return Ok(()),
             Ok(WorkerExit::Failed(error)) => {
                 let is_new = parts.writer.set_storage_error(Some(error.clone()));
-                if is_new && matches!(error, StorageError::Machine(_)) {
+                let is_of_state = matches!(error, StorageError::Machine(_));
+                if is_new && is_of_state {
                     tracing::error!(%group, %error, "the member is offline until it has started again from its files");
                 } else if is_new {
                     tracing::error!(%group, %error, "the member is offline until it can store its log again; \
                         free space, or repair the disk");
                 }
-                let reason = format!("{} cannot store its log: {error}", core.config().title.name);
+
+                let problem = if is_of_state {
+                    "starts again from its files"
+                } else {
+                    "cannot store its log"
+                };
+                let reason = format!("{} {problem}: {error}", core.config().title.name);
                 core.set_unready(Some(Unready::Waiting(reason)));
             }
             Ok(WorkerExit::Refused(reason)) => {
