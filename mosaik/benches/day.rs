@@ -53,6 +53,9 @@ async fn heap_after(simulation: Simulation, hours: u64) -> f64 {
     let mut visits = JoinSet::new();
     for second in 0..hours * 3600 {
         seconds.tick().await;
+        if second.is_multiple_of(3600) {
+            eprintln!("hour {} of {hours}", second / 3600);
+        }
         visits.spawn(visit(simulation.clone(), bootstrap.clone(), second));
         while let Some(visit) = visits.try_join_next() {
             visit.expect("the visitor has written");
