@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # tests/memory.sh [MEGABYTES]: three members on disk, each limited to 1.8 times a state of that size (2,000).
-# They are filled. While a client pays, one is replaced, a fix is rolled out, and a backup is made, which
-# new members restore. It fails if the kernel kills a member, or an acknowledged write is missing.
+# They are filled, and all rows are overwritten while one is away. While a client pays, one is replaced, a fix
+# is rolled out, and a backup is made, which new members restore. It fails if the kernel kills a member, or an
+# acknowledged write is missing.
 #
 # Needs the right to create control groups, and exits with 77 without it. The disk must hold each
 # member's log and several copies of its state.
@@ -109,6 +110,12 @@ for name in ada ben cleo; do start "$name" --build-id old; done
 (node --fill "$megabytes") >filler.log 2>&1
 await mosaik status
 report "filled"
+
+stop TERM ben
+(node --fill "$megabytes") >filler.log 2>&1
+start ben --build-id old
+await mosaik status
+report "overwritten"
 
 node --pay >payments 2>payer.log &
 running[payer]=$!

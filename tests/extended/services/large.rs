@@ -216,6 +216,7 @@ async fn panic_is_undone_in_a_state_with_a_lock_that_is_too_large_to_probe(
     nodes.restart(0).await;
     let bank = HugeBank::join(&nodes[0], key());
     within(bank.when().online()).await;
+    assert!(report(&nodes[0]).await.bytes > 1 << 20, "the size is known before a checkpoint");
     bank.deposit(1).await.unwrap();
     pass(60).await;
     bank.deposit(100).await.unwrap_err();

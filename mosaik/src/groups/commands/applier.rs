@@ -2,13 +2,16 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use futures::future::BoxFuture;
 use tokio::{
     sync::{RwLock, watch},
     time::Instant,
 };
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
-    reports::report_excess, savepoints::SavepointSchedule, state_hooks, tracker::ResultsTracker,
+    copies::FrozenCopies, reports::report_excess, savepoints::SavepointSchedule, state_hooks,
+    tracker::ResultsTracker,
 };
 use crate::{
     groups::{
@@ -89,6 +92,7 @@ pub(crate) struct ReplicaApplier {
     /// True if the last responses to this node's calls were left to the leader.
     has_withheld: bool,
     savepoints: SavepointSchedule,
+    copies: FrozenCopies,
     has_logged_sharing: bool,
 }
 
@@ -132,6 +136,7 @@ impl ReplicaApplier {
             tracker,
             has_withheld: false,
             savepoints: SavepointSchedule::default(),
+            copies: FrozenCopies::default(),
             has_logged_sharing: false,
         }
     }
@@ -430,6 +435,13 @@ impl ReplicaApplier {
         });
     }
 
+    /// A state's size in memory is not known, but it is at most that of the process. A snapshot without a file is
+    /// small, or takes as much memory itself.
+    fn lacks_room_for_second_state(&self, snapshot: BlobSlice<'_>) -> bool {
+        snapshot.is_stored()
+            && self.memory().is_some_and(|memory| !memory.has_room_for(memory.bytes))
+    }
+
     /// Begins a new client session after the group has ended this node's previous one.
     fn begin_session(&mut self, fed: usize) {
         let group = self.core.config().group_id();
@@ -449,13 +461,6 @@ impl ReplicaApplier {
     }
 }
 
-/// A state's size in memory is not known, but it is at most that of the process. A snapshot without a file is
-/// small, or takes as much memory itself.
-fn lacks_room_for_second_state(snapshot: BlobSlice<'_>) -> bool {
-    snapshot.is_stored()
-        && MemoryReport::of_process().is_some_and(|memory| !memory.has_room_for(memory.bytes))
-}
-
 fn charge_panic(core: &MemberState, session: SessionId, command: &[u8], cost: Duration) {
     let source = (session, command.first().copied().unwrap_or_default());
     core.monitors().panics.on_panic(source, cost, Instant::now());
@@ -464,6 +469,20 @@ fn charge_panic(core: &MemberState, session: SessionId, command: &[u8], cost: Du
 impl ReplicatedState for ReplicaApplier {
     fn gate(&self) -> Arc<RwLock<()>> {
         self.core.query_gate().lock()
+    }
+
+    fn memory(&self) -> Option<MemoryReport> {
+        self.core.memory()
+    }
+
+    fn wait_for_memory(&mut self) -> Option<BoxFuture<'static, ()>> {
+        let wait = self.copies.check(|| self.core.memory())?;
+        if self.core.health().should_log_rejection("memory") {
+            let config = self.core.config();
+            tracing::warn!(group = %config.id.fmt_short(), "{} holds commands back until a snapshot or a digest is complete, since the process \
+                takes 80 % of the memory that it may use; give it more memory", config.title.name);
+        }
+        Some(wait)
     }
 
     fn prepare(&mut self, payload: &LogPayload) -> bool {
@@ -521,11 +540,15 @@ impl ReplicatedState for ReplicaApplier {
     fn apply(&mut self, term: Term, payload: &LogPayload) -> Step {
         let started = Instant::now();
         let step = match &mut self.tracker {
-            Some(tracker) => tracker.apply(&mut self.replica, term, payload, &mut self.out),
+            Some(tracker) => {
+                tracker.apply(&mut self.replica, &self.copies, term, payload, &mut self.out)
+            }
             None => self.replica.apply(term, payload, &mut self.out),
         };
 
-        self.savepoints.on_applied(started.elapsed(), payload.0.len());
+        let time = started.elapsed();
+        self.savepoints.on_applied(time, payload.0.len());
+        self.copies.on_applied(time, payload.0.len());
         if matches!(step, Step::Rebuild(_)) && payload.is_timer() {
             self.core.counts().count_timer_panic();
         }
@@ -546,31 +569,34 @@ impl ReplicatedState for ReplicaApplier {
     }
 
     fn freeze(&self) -> Box<dyn SnapshotSource> {
+        let replica = self.replica.freeze();
         #[cfg(any(test, feature = "faults"))]
-        if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::ForgetsSessions)
-        {
-            return Box::new(ReplicaSnapshotEncoder {
-                replica: self.replica.freeze().without_sessions(),
-                core: self.core.clone(),
-            });
-        }
+        let replica = match crate::test_hooks::faults::is_present(
+            crate::test_hooks::faults::Fault::ForgetsSessions,
+        ) {
+            true => replica.without_sessions(),
+            false => replica,
+        };
 
-        Box::new(ReplicaSnapshotEncoder { replica: self.replica.freeze(), core: self.core.clone() })
+        let core = self.core.clone();
+        Box::new(ReplicaSnapshotEncoder { replica, core, _counted: self.copies.add() })
     }
 
     fn restore(&mut self, bytes: BlobSlice<'_>) -> Result<(), StateError> {
         self.core.counts().snapshot_begun();
         let knew_start = self.replica.start_digest().is_some();
-        let restored = if lacks_room_for_second_state(bytes) && self.replica.passes_trial(bytes) {
-            self.replica.restore_in_place(bytes, &mut self.out)
-        } else {
-            self.replica.restore(bytes, &mut self.out)
-        };
+        let restored =
+            if self.lacks_room_for_second_state(bytes) && self.replica.passes_trial(bytes) {
+                self.replica.restore_in_place(bytes, &mut self.out)
+            } else {
+                self.replica.restore(bytes, &mut self.out)
+            };
         restored.map_err(|error| self.fail(&error, error.to_string()))?;
 
         if let Some(tracker) = &mut self.tracker {
-            tracker.on_restored(&self.replica);
+            tracker.on_restored(&self.replica, &self.copies);
         }
+        self.core.monitors().size.set_bytes(self.core.config(), bytes.len() as u64);
 
         let (binding, generation) = self.replica.binding();
         // Digests of other types cannot be compared.
@@ -682,6 +708,7 @@ impl ReplicatedState for ReplicaApplier {
 struct ReplicaSnapshotEncoder {
     replica: state::FrozenReplica,
     core: Arc<MemberState>,
+    _counted: TaskTrackerToken,
 }
 
 impl SnapshotSource for ReplicaSnapshotEncoder {

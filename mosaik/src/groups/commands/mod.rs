@@ -3,6 +3,7 @@
 pub(crate) mod acceptance;
 pub(crate) mod applier;
 pub(crate) mod backup;
+mod copies;
 pub(crate) mod cursor_tickets;
 pub(crate) mod key_limits;
 pub(crate) mod method_tickets;

@@ -7,7 +7,9 @@ use std::{
 
 use bytes::Bytes;
 use tokio::sync::mpsc;
+use tokio_util::task::task_tracker::TaskTrackerToken;
 
+use super::copies::FrozenCopies;
 use crate::{
     groups::{
         consensus::raft::stored_items,
@@ -73,9 +75,10 @@ impl ResultsTracker {
     }
 
     /// See [`Replica::apply`].
-    pub(crate) fn apply(
+    pub(super) fn apply(
         &mut self,
         replica: &mut Replica,
+        copies: &FrozenCopies,
         term: Term,
         payload: &LogPayload,
         out: &mut Vec<ApplyOutcome>,
@@ -93,7 +96,7 @@ impl ResultsTracker {
                 self.awaited.take_if(|(awaited, _)| *awaited == id).map(|(_, digest)| digest);
             self.awaited.take_if(|(awaited, _)| awaited.index < id.index || awaited.term < term);
             if self.awaited.is_none() {
-                self.hash(id, frozen, stored);
+                self.hash(id, frozen, copies.add(), stored);
             }
         }
 
@@ -117,7 +120,7 @@ impl ResultsTracker {
         step
     }
 
-    pub(crate) fn on_restored(&mut self, replica: &Replica) {
+    pub(super) fn on_restored(&mut self, replica: &Replica, copies: &FrozenCopies) {
         let index = replica.index();
         if std::mem::take(&mut self.resumes) {
             return self.results.update(|state| state.confirmation.on_resumed(index));
@@ -131,7 +134,7 @@ impl ResultsTracker {
         });
 
         if let Some(nonce) = nonce {
-            self.hash(CheckpointId::of_load(index, nonce), replica.freeze(), None);
+            self.hash(CheckpointId::of_load(index, nonce), replica.freeze(), copies.add(), None);
         }
     }
 
@@ -148,11 +151,17 @@ impl ResultsTracker {
 
     /// Queues a state for the digest task. If that is busy, the earlier checkpoint is skipped, since
     /// none may follow this one.
-    fn hash(&mut self, id: CheckpointId, replica: FrozenReplica, stored: Option<ReplicaDigest>) {
+    fn hash(
+        &mut self,
+        id: CheckpointId,
+        replica: FrozenReplica,
+        counted: TaskTrackerToken,
+        stored: Option<ReplicaDigest>,
+    ) {
         let results = &self.results;
         let own = results.read(|state| state.confirmation.reach(id));
         let clone_time = self.clone_time.insert(Arc::default()).clone();
-        let frozen = FrozenCheckpoint { own, replica, stored, clone_time };
+        let frozen = FrozenCheckpoint { own, replica, counted, stored, clone_time };
 
         if let Some(queued) = self.replaceable.upgrade()
             && let Some(waiting) = &mut *queued.lock()
@@ -184,6 +193,8 @@ impl ResultsTracker {
 pub(crate) struct FrozenCheckpoint {
     pub(crate) own: OwnCheckpoint,
     pub(crate) replica: FrozenReplica,
+    /// Counts `replica` as one of the [`FrozenCopies`].
+    pub(crate) counted: TaskTrackerToken,
     /// The digest that the stored log names, if this checkpoint tests the replay at a start.
     pub(crate) stored: Option<ReplicaDigest>,
     pub(crate) clone_time: Arc<OnceLock<Duration>>,

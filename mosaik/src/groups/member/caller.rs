@@ -30,7 +30,7 @@ use crate::{
     id::PeerId,
     lifecycle::{Shutdown, Wait},
     schema::EncodeError,
-    system::{random::Random, tasks::Tasks},
+    system::{memory::MemoryReport, random::Random, tasks::Tasks},
     trace::TraceContext,
     util::{sync::Mutex, watching::WatchReader},
 };
@@ -154,6 +154,11 @@ impl GroupCaller {
 
     pub(crate) fn discovery(&self) -> &Discovery {
         &self.discovery
+    }
+
+    /// A simulated node has no memory of its own.
+    pub(crate) fn memory(&self) -> Option<MemoryReport> {
+        if self.discovery.is_simulated() { None } else { MemoryReport::of_process() }
     }
 
     pub(crate) fn queue(&self) -> &Arc<Queue> {

@@ -28,8 +28,7 @@ use super::{
     replicated::{ReplicatedState, StateError},
     runtime::Runtime,
     snapshot::{
-        Builder, Draft, LatestSnapshot, QueuedDraft, RaftSnapshot, SnapshotBody, SnapshotCause,
-        SnapshotPurpose,
+        Builder, Draft, LatestSnapshot, RaftSnapshot, SnapshotBody, SnapshotCause, SnapshotPurpose,
     },
     stall::ApplyCounter,
     type_config::{
@@ -90,12 +89,12 @@ pub(super) struct Machine {
     outlets: ApplyChannels,
 }
 
-/// The channels on which the state machine reports progress, snapshot drafts and failure.
+/// The channels on which the state machine reports progress, due snapshots and failure.
 #[derive(Clone)]
 pub(super) struct ApplyChannels {
     pub(super) applied: watch::Sender<AppliedPosition>,
     /// Has capacity 1: one snapshot is made at a time.
-    pub(super) drafts: mpsc::Sender<QueuedDraft>,
+    pub(super) snapshots: mpsc::Sender<SnapshotCause>,
     pub(super) failed: watch::Sender<Option<String>>,
     pub(super) calls: ApplyCounter,
 }
@@ -111,6 +110,8 @@ struct SinceSnapshot {
     /// The time spent on panics and on the clones after them, which a restart would spend again.
     rewind_time: Duration,
     is_rewound: bool,
+    /// True while the maintenance task is about to take the next draft.
+    is_queued: bool,
 }
 
 impl SinceSnapshot {
@@ -308,6 +309,10 @@ impl Machine {
     }
 
     fn snapshot_if_due(&mut self) {
+        if self.since.is_queued {
+            return;
+        }
+
         let spacing = self.replicated.as_ref().map_or(0, |state| state.snapshot_spacing());
         let limits = RaftLimits {
             snapshot_every: self.limits.snapshot_every.max(spacing),
@@ -327,26 +332,39 @@ impl Machine {
         size.unwrap_or_else(|| self.current.len())
     }
 
-    /// Estimates the memory of a backup without a file. All of the log since the last snapshot may have added
-    /// to the state. That of a state machine is also joined into one piece, and decoded as a check.
-    pub(super) fn backup_bytes(&self) -> usize {
-        let is_collection = self.replicated.as_ref().is_some_and(|state| state.shares_snapshots());
-        let copies = if is_collection { 1 } else { 3 };
-        self.state_bytes().saturating_add(self.since.bytes).saturating_mul(copies)
+    /// Returns the bytes that a backup may take on disk and in memory, if the process lacks room for the latter.
+    /// All of the log since the last snapshot may have added to the state. Without a file, that of a state
+    /// machine is also joined into one piece, and decoded as a check.
+    pub(super) fn backup_beyond_memory(&self) -> Option<(usize, usize)> {
+        let replicated = self.replicated.as_ref()?;
+        let on_disk = self.state_bytes().saturating_add(self.since.bytes);
+        let in_memory = on_disk.saturating_mul(if replicated.shares_snapshots() { 1 } else { 3 });
+        (!replicated.memory()?.has_room_for(in_memory as u64)).then_some((on_disk, in_memory))
     }
 
-    /// Freezes the state and queues it for a snapshot, unless one is already queued.
+    fn may_snapshot(&self) -> bool {
+        self.last.is_some()
+            && !self.replicated.as_ref().is_some_and(|state| state.defers_snapshot())
+    }
+
+    /// Asks the maintenance task for a snapshot, unless one is already queued. The state is frozen only when the
+    /// task is ready, since a frozen state keeps the values that later commands replace.
     pub(super) fn begin_snapshot(&mut self, cause: SnapshotCause) {
-        let replicated = self.replicated.as_ref();
-        if replicated.is_some_and(|state| state.defers_snapshot()) || self.last.is_none() {
-            return;
+        if self.may_snapshot() && self.outlets.snapshots.try_send(cause).is_ok() {
+            self.since.is_queued = true;
+        }
+    }
+
+    /// Freezes the state for a queued snapshot. If only the log was long, another one may have come between.
+    pub(super) fn take_draft(&mut self, is_for_long_log: bool) -> Option<Draft> {
+        let is_needed = std::mem::take(&mut self.since.is_queued) || !is_for_long_log;
+        if !is_needed || !self.may_snapshot() {
+            return None;
         }
 
-        let Ok(permit) = self.outlets.drafts.try_reserve() else { return };
-        if let Some(draft) = self.draft() {
-            self.since = SinceSnapshot::default();
-            permit.send(Box::new((draft, cause)));
-        }
+        let draft = self.draft()?;
+        self.since = SinceSnapshot::default();
+        Some(draft)
     }
 
     pub(super) fn draft(&self) -> Option<Draft> {
@@ -506,6 +524,12 @@ impl RaftStateMachine<Types> for Machine {
                         // Readers block their threads until the state is published.
                         self.answer(&mut responders)?;
                         run_woken_task().await;
+                    }
+
+                    if let Some(wait) = self.replicated()?.wait_for_memory() {
+                        self.answer(&mut responders)?;
+                        let wait = self.outlets.calls.count_wait(self.limits.query_wait, wait);
+                        Box::pin(self.tasks.token().run_until_cancelled(wait)).await;
                     }
 
                     let gate = self.lock_gate(&mut responders).await?;

@@ -22,8 +22,7 @@ use super::{
     node::Raft,
     shutdown::RaftShutdown,
     snapshot::{
-        Draft, LatestSnapshot, QueuedDraft, RaftSnapshot, SnapshotCause, SnapshotError,
-        SnapshotPurpose,
+        Draft, LatestSnapshot, RaftSnapshot, SnapshotCause, SnapshotError, SnapshotPurpose,
     },
     stall::StallDetector,
     type_config::{EntryData, EntryId, Types, Vote},
@@ -92,7 +91,7 @@ pub(super) struct MaintenanceTask {
 impl MaintenanceTask {
     pub(super) async fn run(
         self,
-        mut drafts: mpsc::Receiver<QueuedDraft>,
+        mut snapshots: mpsc::Receiver<SnapshotCause>,
         mut appended: watch::Receiver<LogEndTracker>,
         mut stall: StallDetector,
     ) {
@@ -142,8 +141,8 @@ impl MaintenanceTask {
                 () = sleep_until(due.unwrap_or_else(Instant::now)), if due.is_some() => {}
                 Ok(()) = appended.changed(), if stall.due().is_none() => self.check_stall(&mut stall),
                 Some(()) = OptionFuture::from(stall.due().map(sleep_until)) => self.check_stall(&mut stall),
-                Some(draft) = drafts.recv(), if snapshotting.is_none() => {
-                    snapshotting = Some(Box::pin(self.handle_draft(draft)));
+                Some(cause) = snapshots.recv(), if snapshotting.is_none() => {
+                    snapshotting = Some(Box::pin(self.make_snapshot(cause)));
                 }
                 Some(Ok(())) = OptionFuture::from(damage.as_mut().map(watch::Receiver::changed)), if snapshotting.is_none() && delayed_purge.is_none_or(|(_, at)| at > Instant::now()) => {
                     snapshotting = Some(Box::pin(self.replace_damaged_files().map(|_| None)));
@@ -246,12 +245,16 @@ impl MaintenanceTask {
     }
 
     /// Returns the purge that is left to do.
-    async fn handle_draft(&self, queued: QueuedDraft) -> Option<PurgePlan> {
-        let (draft, cause) = *queued;
-        if matches!(cause, SnapshotCause::LongLog) {
+    async fn make_snapshot(&self, cause: SnapshotCause) -> Option<PurgePlan> {
+        let is_for_long_log = matches!(cause, SnapshotCause::LongLog);
+        if is_for_long_log {
             self.wait_for_turn().await;
         }
 
+        let draft = self.raft.with_state_machine(move |machine| {
+            Box::pin(std::future::ready(machine.take_draft(is_for_long_log)))
+        });
+        let draft = draft.await.ok()??;
         let is_replaced = draft.is_replaced;
         let (last, length) = self.take_snapshot(draft).await?;
         let SnapshotCause::Newcomer(_waiting) = cause else {

@@ -41,13 +41,14 @@ use crate::{
     groups::{
         storage::{Spool, SpoolPurpose, StoredLog},
         types::{
+            error::storage::StorageError,
             ids::{IncarnationId, MemberId},
             index::Cursor,
             log_end::LogEndTracker,
         },
     },
     id::PeerId,
-    system::{memory::MemoryReport, random::Random, tasks::Tasks},
+    system::{random::Random, tasks::Tasks},
     util::blob::{Blob, BlobSlice},
 };
 
@@ -130,10 +131,10 @@ impl RaftNode {
 
         let (applied_tx, applied) = watch::channel(AppliedPosition::default());
         let (failed_tx, failed) = watch::channel(None);
-        let (drafts_tx, drafts) = mpsc::channel(1);
+        let (snapshots_tx, snapshots) = mpsc::channel(1);
         let outlets = ApplyChannels {
             applied: applied_tx,
-            drafts: drafts_tx,
+            snapshots: snapshots_tx,
             failed: failed_tx.clone(),
             calls,
         };
@@ -182,7 +183,7 @@ impl RaftNode {
             ending: ending.clone(),
         };
         maintenance.publish();
-        tasks.spawn_uncancelled("groups.raft", maintenance.run(drafts, appended, stall));
+        tasks.spawn_uncancelled("groups.raft", maintenance.run(snapshots, appended, stall));
 
         let address = Address { incarnation, to: me };
         let rounds = ReadIndexRounds::default();
@@ -416,19 +417,25 @@ impl RaftNode {
     /// Encodes the applied state as a snapshot, without keeping it. An error of the storage means that there is
     /// room for it neither on the disk nor in memory.
     pub(crate) async fn encode_state(&self) -> Result<Blob, SnapshotError> {
-        let error = match self.encode_into(self.0.log.spool(SpoolPurpose::Scratch)).await {
+        let mut error = match self.encode_into(self.0.log.spool(SpoolPurpose::Scratch)).await {
             Err(SnapshotError::Storage(error)) => error,
             encoded => return encoded,
         };
 
         // A backup must be possible on a full disk, but not get the process killed.
-        let bytes = self
-            .0
-            .raft
-            .with_state_machine(|machine| Box::pin(std::future::ready(machine.backup_bytes())));
-        let bytes = self.call_infallible(bytes).await.or(Err(SnapshotError::Interrupted))?;
-        if MemoryReport::of_process().is_some_and(|memory| !memory.has_room_for(bytes as u64)) {
-            tracing::warn!(%error, bytes, "a copy of a group's state fits neither the disk nor the memory; \
+        let needs = self.0.raft.with_state_machine(|machine| {
+            Box::pin(std::future::ready(machine.backup_beyond_memory()))
+        });
+        let needs = self.call_infallible(needs).await.or(Err(SnapshotError::Interrupted))?;
+        if let Some(needs) = needs {
+            if let StorageError::Io { reason, .. } = &mut error {
+                let [on_disk, in_memory] =
+                    <[_; 2]>::from(needs).map(|bytes| bytes.div_ceil(1_000_000));
+                *reason += &format!(
+                    ", and a copy of the state needs up to {on_disk} MB there, or {in_memory} MB more memory"
+                );
+            }
+            tracing::warn!(%error, "a copy of a group's state fits neither the disk nor the memory; \
                 free space, or use another member for a backup");
             return Err(error.into());
         }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use tokio::sync::RwLock;
 
 use super::view::MembershipConfig;
@@ -14,6 +15,7 @@ use crate::{
         },
         types::index::{Index, Term},
     },
+    system::memory::MemoryReport,
     util::{
         blob::{Blob, BlobSlice, PartSource},
         state_writer::StateWriter,
@@ -25,6 +27,16 @@ pub(crate) trait ReplicatedState: std::any::Any + Send + Sync {
     /// Returns the lock that is held for writing while an item is applied.
     fn gate(&self) -> Arc<RwLock<()>> {
         Arc::default()
+    }
+
+    /// Returns the memory of the process, if it is known.
+    fn memory(&self) -> Option<MemoryReport> {
+        None
+    }
+
+    /// Returns a wait that must precede the next item. Its end depends on no call of this trait.
+    fn wait_for_memory(&mut self) -> Option<BoxFuture<'static, ()>> {
+        None
     }
 
     /// Precedes [`Self::apply`]. Returns true if [`Self::save`] must run in between.

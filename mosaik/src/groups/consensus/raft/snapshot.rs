@@ -74,7 +74,7 @@ pub(super) struct Draft {
     pub(super) state: Mutex<Box<dyn SnapshotSource>>,
 }
 
-/// The reason why a draft is queued.
+/// The reason why the maintenance task is to make a snapshot.
 pub(super) enum SnapshotCause {
     /// The log has reached its limit, as it has on the other members.
     LongLog,
@@ -83,9 +83,6 @@ pub(super) enum SnapshotCause {
     /// A newcomer is to get the state in place of the log. The sender is dropped when it will.
     Newcomer(oneshot::Sender<Infallible>),
 }
-
-/// A draft in the queue of the maintenance task.
-pub(super) type QueuedDraft = Box<(Draft, SnapshotCause)>;
 
 #[derive(Clone, Copy)]
 pub(crate) enum SnapshotPurpose {

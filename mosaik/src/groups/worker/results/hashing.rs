@@ -62,7 +62,7 @@ fn hash_checkpoint(
     frozen: FrozenCheckpoint,
     scratch: Option<Box<Replica>>,
 ) -> HashedCheckpoint {
-    let FrozenCheckpoint { own, replica, stored, clone_time } = frozen;
+    let FrozenCheckpoint { own, replica, counted: _counted, stored, clone_time } = frozen;
 
     let started = Instant::now();
     let digest = digest_of(&replica);

@@ -16,7 +16,7 @@ use crate::{
 /// The commands of an entry that is long enough to be evicted.
 const COMMANDS: u64 = 100;
 
-async fn on_disks(voters: u64, has_storage_key: bool) -> Cluster {
+pub(super) async fn on_disks(voters: u64, has_storage_key: bool) -> Cluster {
     let mut cluster = Cluster::empty(RaftLimits::default());
     cluster.disks = (1..=3).map(|number| (number, Disk::Simulated(SimDisk::new(number)))).collect();
     cluster.has_storage_key = has_storage_key;

@@ -9,6 +9,7 @@ mod files;
 mod hostile;
 mod log;
 mod members;
+mod memory;
 mod replication;
 mod router;
 mod snapshots;

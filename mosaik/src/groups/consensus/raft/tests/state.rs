@@ -1,9 +1,15 @@
 //! What the clusters replicate: a sum, and the hash of everything that it was made of.
 
-use std::sync::{Arc, Mutex};
+use std::{
+    sync::{Arc, Mutex},
+    time::Duration,
+};
 
 use bytes::{BufMut, BytesMut};
+use futures::{FutureExt, future::BoxFuture};
 use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     groups::{
@@ -14,6 +20,7 @@ use crate::{
         },
         types::index::{Index, Term},
     },
+    system::memory::MemoryReport,
     util::{blob::BlobSlice, state_writer::StateWriter},
 };
 
@@ -35,7 +42,22 @@ pub(super) struct Counter {
 
 /// Read by the test, written by the node.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Sums(pub(super) Arc<Mutex<Counter>>);
+pub(super) struct Sums(pub(super) Arc<Mutex<Counter>>, pub(super) Arc<Mutex<SumsMemory>>);
+
+#[derive(Debug, Default)]
+pub(super) struct SumsMemory {
+    pub(super) report: Option<MemoryReport>,
+    /// The next item waits until this is cancelled.
+    pub(super) shortage: Option<CancellationToken>,
+    /// For each snapshot, the time from freezing the state to encoding it.
+    pub(super) frozen_times: Vec<Duration>,
+}
+
+struct FrozenCounter {
+    counter: Counter,
+    since: Instant,
+    memory: Arc<Mutex<SumsMemory>>,
+}
 
 /// A command with this value cannot be applied, unless it is skipped.
 const POISON: u64 = u64::MAX;
@@ -82,6 +104,14 @@ impl Counter {
 }
 
 impl ReplicatedState for Sums {
+    fn memory(&self) -> Option<MemoryReport> {
+        self.1.lock().unwrap().report
+    }
+
+    fn wait_for_memory(&mut self) -> Option<BoxFuture<'static, ()>> {
+        Some(self.1.lock().unwrap().shortage.take()?.cancelled_owned().boxed())
+    }
+
     fn apply(&mut self, _: Term, item: &LogPayload) -> Step {
         self.0.lock().unwrap().apply(item)
     }
@@ -89,7 +119,11 @@ impl ReplicatedState for Sums {
     fn publish(&mut self) {}
 
     fn freeze(&self) -> Box<dyn SnapshotSource> {
-        Box::new(self.get())
+        Box::new(FrozenCounter {
+            counter: self.get(),
+            since: Instant::now(),
+            memory: self.1.clone(),
+        })
     }
 
     fn restore(&mut self, bytes: BlobSlice<'_>) -> Result<(), StateError> {
@@ -121,6 +155,13 @@ impl ReplicatedState for Sums {
 
     fn index(&self) -> Index {
         Index(self.0.lock().unwrap().index)
+    }
+}
+
+impl SnapshotSource for FrozenCounter {
+    fn encode(self: Box<Self>, out: &mut dyn StateWriter) -> Result<(), StateError> {
+        self.memory.lock().unwrap().frozen_times.push(self.since.elapsed());
+        Box::new(self.counter).encode(out)
     }
 }
 

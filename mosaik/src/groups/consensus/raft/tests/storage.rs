@@ -58,7 +58,7 @@ impl StoreBuilder<Types, RaftLog, Machine, Option<FileCheck>> for Builder {
         let check = self.is_on_disk.then(|| FileCheck { directory, log: log.clone() });
         let outlets = ApplyChannels {
             applied: watch::Sender::new(AppliedPosition::default()),
-            drafts: mpsc::channel(1).0,
+            snapshots: mpsc::channel(1).0,
             failed: watch::Sender::new(None),
             calls: Default::default(),
         };
