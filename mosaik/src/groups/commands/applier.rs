@@ -579,7 +579,7 @@ impl ReplicatedState for ReplicaApplier {
         };
 
         let core = self.core.clone();
-        Box::new(ReplicaSnapshotEncoder { replica, core, _counted: self.copies.add() })
+        Box::new(ReplicaSnapshotEncoder { replica, core, _counted: self.copies.in_use().token() })
     }
 
     fn restore(&mut self, bytes: BlobSlice<'_>) -> Result<(), StateError> {

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use futures::{FutureExt, future::BoxFuture};
-use tokio_util::task::{TaskTracker, task_tracker::TaskTrackerToken};
+use tokio_util::task::TaskTracker;
 
 use crate::system::memory::MemoryReport;
 
@@ -29,9 +29,10 @@ impl Default for FrozenCopies {
 }
 
 impl FrozenCopies {
-    /// Counts a copy until the token is dropped. That must not depend on a later entry being applied.
-    pub(super) fn add(&self) -> TaskTrackerToken {
-        self.in_use.token()
+    /// Each of its tokens counts a copy. Commands may wait for a token, so only work that is about to run takes
+    /// one: a queue may itself wait for them.
+    pub(super) fn in_use(&self) -> &TaskTracker {
+        &self.in_use
     }
 
     pub(super) fn on_applied(&mut self, time: Duration, bytes: usize) {
@@ -71,7 +72,7 @@ mod tests {
     fn commands_wait_for_copies_only_after_much_work_near_the_limit() {
         let mut copies = FrozenCopies::default();
         copies.on_applied(CHECKED_TIME, CHECKED_BYTES);
-        let copy = copies.add();
+        let copy = copies.in_use().token();
         assert!(copies.check(percent(99)).is_none(), "they came before the copy");
 
         copies.on_applied(CHECKED_TIME, 0);

@@ -7,7 +7,7 @@ use std::{
 
 use bytes::Bytes;
 use tokio::sync::mpsc;
-use tokio_util::task::task_tracker::TaskTrackerToken;
+use tokio_util::task::TaskTracker;
 
 use super::copies::FrozenCopies;
 use crate::{
@@ -96,7 +96,7 @@ impl ResultsTracker {
                 self.awaited.take_if(|(awaited, _)| *awaited == id).map(|(_, digest)| digest);
             self.awaited.take_if(|(awaited, _)| awaited.index < id.index || awaited.term < term);
             if self.awaited.is_none() {
-                self.hash(id, frozen, copies.add(), stored);
+                self.hash(id, frozen, copies, stored);
             }
         }
 
@@ -134,7 +134,7 @@ impl ResultsTracker {
         });
 
         if let Some(nonce) = nonce {
-            self.hash(CheckpointId::of_load(index, nonce), replica.freeze(), copies.add(), None);
+            self.hash(CheckpointId::of_load(index, nonce), replica.freeze(), copies, None);
         }
     }
 
@@ -155,13 +155,14 @@ impl ResultsTracker {
         &mut self,
         id: CheckpointId,
         replica: FrozenReplica,
-        counted: TaskTrackerToken,
+        copies: &FrozenCopies,
         stored: Option<ReplicaDigest>,
     ) {
         let results = &self.results;
         let own = results.read(|state| state.confirmation.reach(id));
         let clone_time = self.clone_time.insert(Arc::default()).clone();
-        let frozen = FrozenCheckpoint { own, replica, counted, stored, clone_time };
+        let copies = copies.in_use().clone();
+        let frozen = FrozenCheckpoint { own, replica, copies, stored, clone_time };
 
         if let Some(queued) = self.replaceable.upgrade()
             && let Some(waiting) = &mut *queued.lock()
@@ -193,8 +194,8 @@ impl ResultsTracker {
 pub(crate) struct FrozenCheckpoint {
     pub(crate) own: OwnCheckpoint,
     pub(crate) replica: FrozenReplica,
-    /// Counts `replica` as one of the [`FrozenCopies`].
-    pub(crate) counted: TaskTrackerToken,
+    /// See [`FrozenCopies::in_use`].
+    pub(crate) copies: TaskTracker,
     /// The digest that the stored log names, if this checkpoint tests the replay at a start.
     pub(crate) stored: Option<ReplicaDigest>,
     pub(crate) clone_time: Arc<OnceLock<Duration>>,

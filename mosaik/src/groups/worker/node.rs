@@ -124,6 +124,9 @@ impl LocalRaft {
             applier.reveal();
         }
 
+        // Before the replay: a checkpoint that waited for its end would keep all values that it replaces.
+        spawn_hashing(cx, me, checkpoints);
+
         let config = cx.config();
         let disk = stored.as_ref().map(|stored| stored.disk.clone());
         let started = RaftNode::start(NodeParts {
@@ -148,7 +151,6 @@ impl LocalRaft {
         cx.core.results().update(|state| state.has_started = true);
         cx.writer.set_node(Some(Arc::new(node.clone())));
         cx.bonds.serve(node.clone());
-        spawn_hashing(cx, me, checkpoints);
 
         let is_founder = matches!(log_start, LogStart::Founded);
         self.active = Some(ActiveIncarnation::new(

@@ -62,7 +62,8 @@ fn hash_checkpoint(
     frozen: FrozenCheckpoint,
     scratch: Option<Box<Replica>>,
 ) -> HashedCheckpoint {
-    let FrozenCheckpoint { own, replica, counted: _counted, stored, clone_time } = frozen;
+    let FrozenCheckpoint { own, replica, copies, stored, clone_time } = frozen;
+    let _counted = copies.token();
 
     let started = Instant::now();
     let digest = digest_of(&replica);
