@@ -23,6 +23,7 @@ mod format;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod gather;
+mod greeted;
 mod health;
 mod history;
 mod poll;

@@ -1,14 +1,12 @@
 //! A member's side: admits clients, logs their calls and answers their reads.
 
-use std::{
-    collections::BTreeMap,
-    sync::{Arc, Weak},
-};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 
 use super::{
     evaluate::ReadEvaluator,
+    greeted::GreetedClients,
     protocol::{
         CALLS, CLIENT_PROOF, ClientGreeting, ClientRequest, ClientResponse, GREETING, MEMBER_PROOF,
         MEMBER_QUERIES, MemberGreeting, QUERIES, ReadBatch, ReadTypes, ServingStatus, function_id,
@@ -54,8 +52,6 @@ use crate::{
     util::sync::Mutex,
 };
 
-/// The most clients whose greeting a member remembers. Beyond it one is forgotten, and greets again.
-const MAX_GREETED: usize = 65_536;
 /// The largest greeting, in bytes.
 const GREETING_BYTES: usize = 1024;
 /// The largest other request, in bytes: the largest call, and as much again as a log entry holds.
@@ -69,8 +65,7 @@ const REPLY_BYTES: usize = 32 * 1024 * 1024;
 pub(crate) struct ClientAccess {
     core: Weak<MemberState>,
     functions: Functions,
-    /// The clients that have greeted this run, and so know its format, with whether they proved the key.
-    greeted: Mutex<BTreeMap<PeerId, bool>>,
+    greeted: Mutex<GreetedClients>,
     evaluator: Arc<ReadEvaluator>,
     uncommitted: UncommittedLimit,
 }
@@ -89,7 +84,7 @@ impl ClientAccess {
 
     /// Returns true if a client has the key and the tickets of a member.
     pub(crate) fn admits_as_member(&self, peer: &PeerId) -> bool {
-        let has_proved = self.greeted.lock().get(peer) == Some(&true);
+        let has_proved = self.greeted.lock().has_key(peer) == Some(true);
         if !has_proved {
             return false;
         }
@@ -109,7 +104,7 @@ impl ClientAccess {
     }
 
     fn admits(&self, peer: &PeerInfo) -> bool {
-        let has_proved = self.greeted.lock().get(peer.id()).copied();
+        let has_proved = self.greeted.lock().has_key(peer.id());
         if has_proved.is_some_and(|has_proved| self.passes(peer, has_proved)) {
             return true;
         }
@@ -220,13 +215,8 @@ impl ClientAccess {
             return Some(MemberGreeting::Refused);
         }
 
-        let mut greeted = self.greeted.lock();
-        if greeted.len() >= MAX_GREETED {
-            greeted.pop_first();
-        }
-        // One node may have a client with the key and one without.
-        *greeted.entry(client).or_default() |= has_key;
-        drop(greeted);
+        let catalog = core.discovery().catalog();
+        self.greeted.lock().add(client, has_key, |known| catalog.get(known).is_some());
 
         tracing::debug!(client = %client.fmt_short(), ?level, "a client is admitted");
         Some(MemberGreeting::Admitted(
