@@ -99,28 +99,45 @@ pub(super) struct ApplyChannels {
     pub(super) calls: ApplyCounter,
 }
 
-/// The amount of log applied since the last snapshot began.
-#[derive(Default)]
-struct SinceSnapshot {
+#[derive(Clone, Copy, Default)]
+struct LogAmount {
     commands: u64,
     /// Includes entries without commands, since a log may hold nothing else.
     entries: u64,
     bytes: usize,
+}
+
+/// The events since the last snapshot began.
+#[derive(Default)]
+struct SinceSnapshot {
+    /// Counted from when that snapshot was queued. All members queue one at the same entry, and then wait for
+    /// their turns: counting from the end of that wait would make their turns drift into each other.
+    log: LogAmount,
+    /// The value of `log` when the next snapshot was queued, until the maintenance task takes its draft.
+    queued: Option<LogAmount>,
     is_replaced: bool,
     /// The time spent on panics and on the clones after them, which a restart would spend again.
     rewind_time: Duration,
     is_rewound: bool,
-    /// True while the maintenance task is about to take the next draft.
-    is_queued: bool,
 }
 
 impl SinceSnapshot {
     fn add(&mut self, entry: &Entry) {
         if let EntryPayload::Normal(logged) = &entry.payload {
-            self.commands += u64::from(logged.item.commands());
+            self.log.commands += u64::from(logged.item.commands());
         }
-        self.entries += 1;
-        self.bytes = self.bytes.saturating_add(content_len(entry));
+        self.log.entries += 1;
+        self.log.bytes = self.log.bytes.saturating_add(content_len(entry));
+    }
+
+    /// Begins the count for the next snapshot, with the log that has followed `counted`.
+    fn restart(&mut self, counted: LogAmount) {
+        let log = LogAmount {
+            commands: self.log.commands - counted.commands,
+            entries: self.log.entries - counted.entries,
+            bytes: self.log.bytes - counted.bytes,
+        };
+        *self = Self { log, ..Self::default() };
     }
 
     /// Returns the reason for a snapshot, if one is due. `state_bytes` estimates its size.
@@ -134,9 +151,10 @@ impl SinceSnapshot {
             return Some(SnapshotCause::Request);
         }
 
-        let is_long = self.commands.max(self.entries) >= limits.snapshot_every
-            || self.bytes >= limits.snapshot_bytes;
-        let memory = self.bytes.saturating_add(self.entries as usize * entry_bytes);
+        let LogAmount { commands, entries, bytes } = self.log;
+        let is_long =
+            commands.max(entries) >= limits.snapshot_every || bytes >= limits.snapshot_bytes;
+        let memory = bytes.saturating_add(entries as usize * entry_bytes);
         let is_due = is_long && !(limits.spaces_snapshots && memory < state_bytes() / 2);
         is_due.then_some(SnapshotCause::LongLog)
     }
@@ -309,7 +327,7 @@ impl Machine {
     }
 
     fn snapshot_if_due(&mut self) {
-        if self.since.is_queued {
+        if self.since.queued.is_some() {
             return;
         }
 
@@ -337,7 +355,7 @@ impl Machine {
     /// machine is also joined into one piece, and decoded as a check.
     pub(super) fn backup_beyond_memory(&self) -> Option<(usize, usize)> {
         let replicated = self.replicated.as_ref()?;
-        let on_disk = self.state_bytes().saturating_add(self.since.bytes);
+        let on_disk = self.state_bytes().saturating_add(self.since.log.bytes);
         let in_memory = on_disk.saturating_mul(if replicated.shares_snapshots() { 1 } else { 3 });
         (!replicated.memory()?.has_room_for(in_memory as u64)).then_some((on_disk, in_memory))
     }
@@ -351,19 +369,19 @@ impl Machine {
     /// task is ready, since a frozen state keeps the values that later commands replace.
     pub(super) fn begin_snapshot(&mut self, cause: SnapshotCause) {
         if self.may_snapshot() && self.outlets.snapshots.try_send(cause).is_ok() {
-            self.since.is_queued = true;
+            self.since.queued = Some(self.since.log);
         }
     }
 
     /// Freezes the state for a queued snapshot. If only the log was long, another one may have come between.
     pub(super) fn take_draft(&mut self, is_for_long_log: bool) -> Option<Draft> {
-        let is_needed = std::mem::take(&mut self.since.is_queued) || !is_for_long_log;
-        if !is_needed || !self.may_snapshot() {
+        let queued = self.since.queued.take();
+        if (is_for_long_log && queued.is_none()) || !self.may_snapshot() {
             return None;
         }
 
         let draft = self.draft()?;
-        self.since = SinceSnapshot::default();
+        self.since.restart(queued.unwrap_or(self.since.log));
         Some(draft)
     }
 

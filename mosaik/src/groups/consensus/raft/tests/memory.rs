@@ -39,6 +39,27 @@ async fn state_is_not_frozen_while_its_snapshot_waits_for_its_turn() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn turns_for_snapshots_do_not_drift_under_steady_writes() {
+    let limits =
+        RaftLimits { snapshot_every: 20, spaces_snapshots: false, ..RaftLimits::default() };
+    let cluster = Cluster::founded(3, limits).await;
+    for sums in cluster.states.values() {
+        sums.0.lock().unwrap().ballast = vec![0; 2 << 20];
+    }
+
+    // Each turn lasts for a few commands.
+    for value in 0..130 {
+        cluster.add(value).await;
+        sleep(Duration::from_millis(5)).await;
+    }
+    sleep(Duration::from_secs(1)).await;
+
+    for sums in cluster.states.values() {
+        assert_eq!(sums.1.lock().unwrap().frozen_times.len(), 6);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn entries_wait_for_memory_and_are_applied_afterwards() {
     let cluster = Cluster::founded(3, RaftLimits::default()).await;
     let short = &cluster.states[&(cluster.leader().await % 3 + 1)];
