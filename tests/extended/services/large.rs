@@ -13,7 +13,10 @@ use futures::{FutureExt, future::join_all};
 use mosaik::{
     Bytes, Network,
     collections::{CollectionConfig, Error, Map, Topic, WorkQueue},
-    groups::{CommandError, ConsensusConfig, Quorum, StateReport},
+    groups::{
+        CommandError, ConsensusConfig, Consistency, Outbox, QueryError, Quorum, StateReport,
+        WithTimeout,
+    },
     testing::assert_no_divergence,
 };
 use mosaik_tests::{eventually, node_log::NodeLog, secs};
@@ -415,6 +418,79 @@ async fn slow_clone_delays_neither_the_report_of_a_panic_nor_reads_and_is_report
     eventually(secs(30), "the command", || archive.committed() >= next).await;
     archive.grow().await.unwrap();
     assert!(report(&node).await.slow_clone_ms >= Some(100));
+}
+
+static DECODER_GATE: Mutex<()> = Mutex::new(());
+
+/// Decoding it waits for [`DECODER_GATE`].
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(from = "u8", into = "u8")]
+struct SlowDecode;
+
+impl From<u8> for SlowDecode {
+    fn from(_: u8) -> Self {
+        drop(DECODER_GATE.lock());
+        Self
+    }
+}
+
+impl From<SlowDecode> for u8 {
+    fn from(_: SlowDecode) -> Self {
+        0
+    }
+}
+
+/// Clones share its total, so it is rebuilt from its encoding.
+#[mosaik::group_state("tests.large.rebuilt", quorum = 1)]
+#[derive(Clone, Default)]
+struct RebuiltBank {
+    total: Shared<Mutex<u64>>,
+    slow: SlowDecode,
+    #[outbox(keep = 10)]
+    deposits: Outbox<u64>,
+}
+
+#[mosaik::group_state]
+impl RebuiltBank {
+    pub fn deposit(&mut self, amount: u64) {
+        *self.total.0.lock().unwrap() += amount;
+        self.deposits.push(amount);
+        assert_eq!(amount, 1, "on purpose");
+    }
+
+    pub fn total(&self) -> u64 {
+        *self.total.0.lock().unwrap()
+    }
+}
+
+#[tokio::test]
+#[expect(clippy::await_holding_lock, reason = "it blocks the rebuild, not this task")]
+async fn rebuild_leaves_outboxes_in_the_status_and_weak_queries_their_timeout() {
+    let [node] = mosaik_tests::nodes::<1>().await;
+    let bank = RebuiltBank::join(&node, key());
+    let outboxes = async || {
+        let mut status = node.inspector().status(node.local().id()).await.unwrap();
+        status.members.remove(0).services.unwrap().outboxes
+    };
+    within(bank.when().online()).await;
+    bank.deposit(1).await.unwrap();
+    bank.deposit(2).await.unwrap_err();
+    bank.deposit(1).await.unwrap();
+    let before = outboxes().await;
+    assert_eq!(before[0].len, 2);
+
+    let gate = DECODER_GATE.lock().unwrap();
+    assert!(bank.deposit(2).now_or_never().is_none());
+    let total =
+        |bank: &RebuiltBankHandle| bank.query(RebuiltBankQuery::Total {}, Consistency::Weak);
+    eventually(secs(30), "the rebuild", || total(&bank).now_or_never().is_none()).await;
+    assert_eq!(outboxes().await, before);
+    let hurried = bank.with_timeout(Duration::from_millis(10));
+    assert!(matches!(total(&hurried).await, Err(QueryError::Offline(_))));
+
+    let waiting = total(&bank);
+    drop(gate);
+    assert!(matches!(within(waiting).await.unwrap().result, RebuiltBankAnswer::Total(2)));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

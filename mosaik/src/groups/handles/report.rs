@@ -301,12 +301,7 @@ fn services(core: &MemberState, leads: bool) -> ServicesReport {
             .into_iter()
             .map(|(name, due_us)| (name.into(), due_us.and_then(date)))
             .collect(),
-        outboxes: core
-            .service::<Outboxes>()
-            .all()
-            .iter()
-            .filter_map(|outbox| outbox.report())
-            .collect(),
+        outboxes: core.service::<Outboxes>().all().iter().map(|outbox| outbox.report()).collect(),
     }
 }
 

@@ -1,6 +1,9 @@
 //! Weak and linearizable reads of a group's state.
 
+use std::time::Duration;
+
 use futures::{Stream, StreamExt, future::OptionFuture, stream};
+use tokio::time::timeout;
 
 use super::{Group, sync::SyncFuture};
 use crate::{
@@ -52,7 +55,8 @@ impl<M: StateMachine> Group<M> {
     /// # Errors
     /// - [`QueryError::Offline`] if the query is strong and, within `query_timeout`, no leader
     ///   confirmed it or this member did not catch up. Also for any query before an
-    ///   [awaited restore](crate::network::NetworkBuilder::await_restore).
+    ///   [awaited restore](crate::network::NetworkBuilder::await_restore), and for a weak one if a rebuild
+    ///   outlasts the handle's [own timeout](crate::groups::WithTimeout).
     /// - [`QueryError::GroupTerminated`] if the group has ended on this node, or was never joined.
     ///
     /// # Slow queries
@@ -85,8 +89,9 @@ impl<M: StateMachine> Group<M> {
                 Some(rebuild) => {
                     let member = shared.clone();
                     let asked = query.clone();
+                    let limit = self.timeout.unwrap_or(Duration::MAX);
                     let pending = async move {
-                        rebuild.ended().await;
+                        timeout(limit, rebuild.ended()).await.ok()?;
                         (!member.has_ended()).then(|| member.query(asked))
                     };
                     QueryProgress::Waiting(query, SyncFuture::new(pending))

@@ -105,8 +105,8 @@ pub struct OutboxReport {
 pub(crate) trait OutboxContent: Send + Sync {
     fn name(&self) -> &'static str;
 
-    /// Returns `None` while the state is rebuilt.
-    fn report(&self) -> Option<OutboxReport>;
+    /// While the state is rebuilt, it repeats its last report.
+    fn report(&self) -> OutboxReport;
 
     /// Returns true if items are kept until this subscriber is done with them.
     fn awaits(&self, subscriber: &str) -> bool;
@@ -149,8 +149,7 @@ impl Outboxes {
 
     fn sample(core: &MemberState, sample: &mut Sample) {
         let outboxes = core.service::<Self>().all();
-        let lags =
-            outboxes.iter().filter_map(|outbox| outbox.report()).flat_map(|report| report.lags);
+        let lags = outboxes.iter().flat_map(|outbox| outbox.report().lags);
         let longest = lags.map(|(_, lag)| lag).max().unwrap_or(0);
         sample.of(core.config().id, &telemetry::GROUP_OUTBOX_LAG, longest);
     }
@@ -168,6 +167,7 @@ pub(crate) struct OutboxSource<S: Clone> {
     leases: Arc<Mutex<LeaseTable>>,
     /// The subscribers for which items are kept. Set only in that copy too.
     awaited: Arc<[&'static str]>,
+    last_report: Arc<Mutex<OutboxReport>>,
 }
 
 pub(super) fn function_name(outbox: &str) -> String {
@@ -252,6 +252,8 @@ impl<S: OutboxItem> OutboxSource<S> {
         address: OutboxAddress,
         try_current: impl Fn() -> Result<Outbox<S>, Arc<Rebuild>> + Send + Sync + 'static,
     ) -> Self {
+        let report =
+            OutboxReport { name: names[0].into(), len: 0, subscribers: 0, lags: Vec::new() };
         Self {
             core: Arc::downgrade(core),
             names: names.into(),
@@ -259,6 +261,7 @@ impl<S: OutboxItem> OutboxSource<S> {
             try_current: Arc::new(try_current),
             leases: Arc::new(Mutex::new(LeaseTable::new(Term::default(), Instant::now()))),
             awaited: Arc::default(),
+            last_report: Arc::new(Mutex::new(report)),
         }
     }
 
@@ -326,7 +329,7 @@ impl<S: OutboxItem> OutboxSource<S> {
 
         let source = self.clone();
         access.serve_uncounted(&lease::release_function_name(name), move |claim, sender| {
-            std::future::ready(source.on_ended_claim(claim, sender))
+            source.clone().on_ended_claim(claim, sender)
         });
 
         let source = self.clone();
@@ -342,14 +345,13 @@ impl<S: OutboxItem> OutboxSource<S> {
         });
     }
 
-    /// Returns `None` unless a member has sent it, and the state can be read.
-    fn on_ended_claim(&self, claim: EndedClaim, sender: PeerId) -> Option<()> {
-        let core = self.core.upgrade()?;
-        if !is_bonded(&core, sender) {
+    /// Returns `None` unless a member has sent it.
+    async fn on_ended_claim(self, claim: EndedClaim, sender: PeerId) -> Option<()> {
+        if !is_bonded(&*self.core.upgrade()?, sender) {
             return None;
         }
 
-        let outbox = (self.try_current)().ok()?;
+        let outbox = self.current().await;
         self.leases.lock().add_ended(claim, &outbox);
         Some(())
     }
@@ -490,11 +492,12 @@ impl<S: OutboxItem> OutboxContent for OutboxSource<S> {
         self.awaited.contains(&subscriber)
     }
 
-    fn report(&self) -> Option<OutboxReport> {
-        let outbox = (self.try_current)().ok()?;
+    fn report(&self) -> OutboxReport {
+        let Ok(outbox) = (self.try_current)() else { return self.last_report.lock().clone() };
         let mut lags = Vec::from_iter(self.lags(&outbox));
         lags.sort_by_key(|(_, lag)| Reverse(*lag));
-        Some(OutboxReport {
+
+        let report = OutboxReport {
             name: self.name().into(),
             len: outbox.len() as u64,
             subscribers: lags.len() as u64,
@@ -503,7 +506,9 @@ impl<S: OutboxItem> OutboxContent for OutboxSource<S> {
                 .take(MAX_REPORTED)
                 .map(|(name, lag)| ((*name).into(), *lag))
                 .collect(),
-        })
+        };
+        *self.last_report.lock() = report.clone();
+        report
     }
 
     fn cursors(
