@@ -428,6 +428,11 @@ impl Discovery {
         self.shared().indexes().function_peers(function).with_local(self.record_watch())
     }
 
+    /// Watches the peers that have a tag, this node included.
+    pub(crate) fn tagged_peers(&self, tag: Tag) -> PeerDeltas {
+        self.shared().indexes().tagged_peers(tag).with_local(self.record_watch())
+    }
+
     /// Like [`Self::group_peers`], with this node.
     pub(crate) fn group_members(&self, group: GroupId) -> PeerDeltas {
         self.group_peers(group).with_local(self.record_watch())

@@ -1,4 +1,4 @@
-//! Indexes of peers by stream, function or group.
+//! Indexes of peers by stream, function, group or tag.
 
 mod peers;
 
@@ -15,8 +15,8 @@ use crate::{
     id::{PeerId, UniqueId},
 };
 
-/// Maps each watched stream, function or group to the peers that advertise it. One index covers one
-/// of the three kinds.
+/// Maps each watched stream, function, group or tag to the peers that advertise it. One index covers one
+/// of those kinds.
 #[derive(Debug)]
 pub(crate) struct PeerIndex {
     /// Selects the indexed ids from a record.
@@ -38,6 +38,10 @@ impl PeerIndex {
     /// Creates an index of group members.
     pub(crate) fn of_groups() -> Self {
         Self { things: PeerEntry::groups, watched: BTreeMap::new() }
+    }
+
+    pub(crate) fn of_tags() -> Self {
+        Self { things: PeerEntry::tags, watched: BTreeMap::new() }
     }
 
     /// Watches the peers that advertise an id, starting from `catalog`.

@@ -24,13 +24,14 @@ pub(in crate::discovery) struct PeerFetchRequests {
     pub(in crate::discovery) tickets: BTreeSet<PeerId>,
 }
 
-/// The catalog, with its peers indexed by the streams, functions and groups that they advertise.
+/// The catalog, with its peers indexed by the streams, functions, groups and tags that they advertise.
 pub(in crate::discovery) struct IndexedCatalog {
     pub(super) state: CatalogState,
     pub(super) wanted: PeerFetchRequests,
     streams: PeerIndex,
     functions: PeerIndex,
     groups: PeerIndex,
+    tags: PeerIndex,
 }
 
 impl IndexedCatalog {
@@ -41,6 +42,7 @@ impl IndexedCatalog {
             streams: PeerIndex::of_streams(),
             functions: PeerIndex::of_functions(),
             groups: PeerIndex::of_groups(),
+            tags: PeerIndex::of_tags(),
         }
     }
 
@@ -50,6 +52,7 @@ impl IndexedCatalog {
             self.streams.apply(change);
             self.functions.apply(change);
             self.groups.apply(change);
+            self.tags.apply(change);
         }
     }
 
@@ -63,6 +66,10 @@ impl IndexedCatalog {
 
     pub(in crate::discovery) fn group_peers(&mut self, group: GroupId) -> PeerDeltas {
         self.groups.subscribe(group, &self.state.catalog())
+    }
+
+    pub(in crate::discovery) fn tagged_peers(&mut self, tag: crate::id::Tag) -> PeerDeltas {
+        self.tags.subscribe(tag, &self.state.catalog())
     }
 
     pub(in crate::discovery) fn followed_streams(&self) -> BTreeSet<StreamId> {
