@@ -116,6 +116,7 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `on_upgrade = fill_new_fields` | a deterministic `fn(&mut Self)` that each member runs when the group switches to this declaration |
 /// | `upgrade = "by-hand"` | the switch to newer, compatible types waits for `Group::upgrade` or `mosaik groups upgrade`; with `"automatic"` only until all members have them. Default: the node's setting |
 /// | `ready = false` | the node's readiness does not depend on this group |
+/// | `shards = 32, key = Player` | splits the state by a key of that type into this many groups on disk; open it with `Network::host` and `Network::sharded_client` |
 /// | `serde = false` | adds no derives: for hand-written impls |
 /// | `crate = ::path` | where a renamed mosaik is found; on both halves |
 ///
@@ -124,6 +125,8 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `#[timer(at = self.next_deadline())]` on a private method | the leader runs it as a command when that `Option<DateTime<Utc>>` is due |
 /// | `#[timer(every = "1h")]` | the same, once in each period |
 /// | `#[require_ticket(validator)]` on a command | the leader refuses callers without such a ticket |
+/// | `#[key(player)]` on a command or query, with `shards` | that parameter chooses the shard |
+/// | `#[mail(player)]` on a private method | the state's field `Mail<Self>` gets a method of this name, which has the shard of that parameter run it |
 /// | `#[outbox(keep = "64 MiB")]` on an `Outbox<T>` field | members and clients can subscribe to it; `keep` is a size, an age such as `"7d"`, or a number of items |
 ///
 /// Generates, beside the type, `join(&network, key)`, for states with a `Default`, and

@@ -9,6 +9,7 @@
 //! | call another node | [`#[mosaik::function]`](macro@function) | [`Caller`](functions::Caller), [`Handler`](functions::Handler) |
 //! | share data | [`#[mosaik::replicated]`](macro@replicated), or open one collection by its id | [`Map`](collections::Map) and the other [`collections`] |
 //! | replicate a state machine | [`#[mosaik::group_state]`](macro@group_state) | [`Group`] |
+//! | spread a state machine over many nodes | `#[mosaik::group_state]` with `shards` | [`ShardHost`](shards::ShardHost), [`ShardedClient`](shards::ShardedClient) |
 //! | pass items through functions into a group | [`#[mosaik::pipeline]`](macro@pipeline) | [`Pipeline`](pipelines::Pipeline) |
 //!
 //! ```
@@ -43,6 +44,7 @@
 //! - [`streams`] carry typed data from producers to consumers, in order and with backpressure.
 //! - [`functions`] are remote calls to any node that serves them.
 //! - [`groups`] replicate a state machine and elect a leader.
+//! - [`shards`] split a state machine by key, so that it grows with its machines.
 //! - [`pipelines`] bring items through functions into a group, once and in order.
 //! - [`collections`] are maps, vectors, sets and more that nodes share.
 //! - [`tickets`] control access between peers, including by [attestation](guide::attested) and in
@@ -76,6 +78,7 @@ pub mod network;
 pub mod pipelines;
 mod runtime;
 mod schema;
+pub mod shards;
 pub mod streams;
 mod system;
 mod telemetry;

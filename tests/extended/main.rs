@@ -18,6 +18,7 @@ mod processes;
 mod released;
 mod results;
 mod services;
+mod shards;
 mod storage;
 mod traces;
 mod types;

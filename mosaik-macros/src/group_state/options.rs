@@ -1,7 +1,7 @@
 //! The options of `#[group_state(…)]`.
 
 use proc_macro2::{Span, TokenStream};
-use syn::{Expr, ExprPath, Lit, LitInt};
+use syn::{Expr, ExprPath, Lit, LitInt, Type};
 
 use crate::{
     crate_path::CratePath,
@@ -29,6 +29,8 @@ pub(crate) const MIGRATE: &str = "migrate = from_v1";
 const COMPATIBLE_WITH: &str = "compatible_with = 0";
 const ON_UPGRADE: &str = "on_upgrade = fill_new_fields";
 pub(crate) const UPGRADE: &str = "upgrade = \"by-hand\"";
+const SHARDS: &str = "shards = 32";
+const KEY: &str = "key = Player";
 const TWO_WAYS: &str = "say who must agree, in one of two ways:\n\
     - `quorum = 3`: three members found the group, and a majority decides ever after; below it, \
     the group stops\n\
@@ -60,6 +62,8 @@ const SPEC: Spec = Spec {
         Key::expr("upgrade", UPGRADE),
         Key::expr("rebuild", REBUILD),
         Key::expr("ready", READY),
+        Key::expr("shards", SHARDS),
+        Key::ty("key", KEY),
         Key::expr("serde", "serde = false"),
         Key::CRATE,
     ],
@@ -86,6 +90,13 @@ pub(super) struct Settings {
     pub(super) rebuild: Option<Expr>,
     pub(super) ready: Option<bool>,
     pub(super) serde: bool,
+    pub(super) sharding: Option<Sharding>,
+}
+
+/// The options `shards` and `key`.
+pub(super) struct Sharding {
+    pub(super) shards: Expr,
+    pub(super) key: Type,
 }
 
 pub(crate) enum Quorum {
@@ -119,7 +130,12 @@ pub(super) fn of_definition(tokens: TokenStream, errors: &mut Errors) -> (Option
         values::count(options.expr(name)?, name, example, errors).cloned()
     };
 
-    let max_voters = count("max_voters", MAX_VOTERS, errors);
+    let sharding = sharding(&options, errors);
+    // Each shard has as many copies as its quorum.
+    let max_voters = match sharding {
+        Some(_) => options.expr("quorum").cloned(),
+        None => count("max_voters", MAX_VOTERS, errors),
+    };
     // One in a wrong form is reported already.
     if options.lacks("quorum") {
         errors.at_span(Span::call_site(), TWO_WAYS);
@@ -130,7 +146,10 @@ pub(super) fn of_definition(tokens: TokenStream, errors: &mut Errors) -> (Option
         rebuild: rebuild(&options, &quorum, errors),
         expected_founders: expected_founders(&options, &quorum, errors),
         quorum,
-        storage: options.expr("storage").and_then(|expr| storage(expr, errors)),
+        storage: match options.expr("storage") {
+            Some(expr) => storage(expr, errors),
+            None => sharding.as_ref().map(|_| Storage::Disk),
+        },
         snapshot_every: count("snapshot_every", SNAPSHOT_EVERY, errors),
         require_ticket: validators(&options, "require_ticket", REQUIRE_TICKET, errors),
         clients: validators(&options, "clients", CLIENTS, errors),
@@ -153,8 +172,53 @@ pub(super) fn of_definition(tokens: TokenStream, errors: &mut Errors) -> (Option
             .and_then(|expr| values::boolean(expr, "serde", errors))
             .unwrap_or(true),
         max_voters,
+        sharding,
     };
+    if settings.sharding.is_some() {
+        refuse_with_shards(&options, &settings, errors);
+    }
     (options, settings)
+}
+
+fn sharding(options: &Options, errors: &mut Errors) -> Option<Sharding> {
+    match (options.key("shards"), options.key("key")) {
+        (Some(shards), None) if options.lacks("key") => {
+            errors.at(shards, format!("name the type that chooses the shard: add `{KEY}`"));
+        }
+        (None, Some(key)) if options.lacks("shards") => {
+            errors.at(key, format!("`key` is the type that chooses a shard: add `{SHARDS}`"));
+        }
+        _ => {}
+    }
+
+    let shards = values::count(options.expr("shards")?, "shards", SHARDS, errors)?.clone();
+    Some(Sharding { shards, key: options.ty("key")?.clone() })
+}
+
+fn refuse_with_shards(options: &Options, settings: &Settings, errors: &mut Errors) {
+    if let (Quorum::Elastic { .. }, Some(quorum)) = (&settings.quorum, options.expr("quorum")) {
+        let reason = "since a replay would send its mail twice";
+        errors.at(quorum, format!("a shard is a strict group, {reason}: write `{QUORUM}`"));
+    }
+    if let (Some(Storage::Memory), Some(storage)) = (&settings.storage, options.expr("storage")) {
+        errors.at(
+            storage,
+            "shards are kept on disk, since none is ever founded again: remove `storage`",
+        );
+    }
+
+    let reasons = [
+        ("max_voters", "a shard has as many voters as its quorum"),
+        ("expected_founders", "`mosaik found` founds the shards"),
+        ("zone", "shards cannot be in a trust zone"),
+        ("clients", "the clients of shards need the key"),
+        ("migrate", "shards would migrate at different times, while mail crosses between them"),
+    ];
+    for (name, reason) in reasons {
+        if let Some(key) = options.key(name) {
+            errors.at(key, format!("{reason}: remove `{name}`"));
+        }
+    }
 }
 
 pub(crate) fn validators(

@@ -60,6 +60,10 @@ pub mod groups {}
 pub mod pipelines {}
 
 #[doc = include_str!("../../docs/links.md")]
+#[doc = include_str!("../../docs/shards.md")]
+pub mod shards {}
+
+#[doc = include_str!("../../docs/links.md")]
 #[doc = include_str!("../../docs/roles.md")]
 pub mod roles {}
 

@@ -94,6 +94,11 @@ pub mod pipelines {
 pub mod groups {
     pub use crate::groups::handles::typed::*;
 }
+
+/// For `#[group_state]` with `shards`.
+pub mod shards {
+    pub use crate::shards::generated::*;
+}
 #[cfg(feature = "faults")]
 pub use crate::test_hooks::faults::{DISK_STEPS, Fault as DeliberateFault, set_disk_hook};
 pub use inventory;

@@ -1,4 +1,4 @@
-//! Functions that no record lists. The members of a group serve them to its clients.
+//! Functions that no record lists, such as those that the members of a group serve to its clients.
 
 use std::{
     marker::PhantomData,
@@ -131,6 +131,10 @@ impl HandlerPool {
         let random = &self.functions.0.random;
         let reachable = left.clone().filter(|peer| !liveness.is_unreachable(&peer.entry));
         choose(reachable, random).or_else(|| choose(left, random)).map(|peer| *peer.entry.id())
+    }
+
+    pub(crate) fn peers(&self) -> Vec<PeerId> {
+        self.candidates.borrow().iter().map(|handler| *handler.entry.id()).collect()
     }
 
     /// Resolves when the peers have changed since this call.

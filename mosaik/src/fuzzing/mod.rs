@@ -32,6 +32,7 @@ pub fn decoders() -> Vec<Decoder> {
         crate::functions::fuzzing::decoders(),
         crate::groups::fuzzing::decoders(),
         crate::collections::fuzzing::decoders(),
+        crate::shards::fuzzing::decoders(),
         crate::inspect::fuzzing::decoders(),
         crate::schema::fuzzing::decoders(),
         crate::network::fuzzing::decoders(),

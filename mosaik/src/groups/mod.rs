@@ -100,6 +100,7 @@ pub(crate) use self::{
     consensus::raft::SNAPSHOT_LIMIT,
     handles::{
         divergence::compare_states,
+        family::{GroupInstance, ListedMember},
         named::NamedSettings,
         registry::{GroupsParts, MachineFactory, NewMemberParts},
         report::GroupChange,

@@ -21,6 +21,7 @@ use crate::{
     id::{GroupId, PeerId, StreamId},
     pipelines::{MAX_REPORTED, PipelineReport, StageReport},
     schema,
+    shards::{self, HostReport},
     transport::{AccessRecord, RotationReport},
 };
 
@@ -80,6 +81,9 @@ pub struct NodeReport {
     /// The memory of its process; `None` except on Linux, and from a node of a release that does not report it.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub memory: Option<MemoryReport>,
+    /// The sharded services of which it is a host, at most 64.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub hosts: Vec<HostReport>,
 }
 
 /// The health of a node.
@@ -136,6 +140,8 @@ pub(super) struct ReportExtension {
     attestation: AttestationReport,
     #[serde(deserialize_with = "schema::or_default")]
     memory: Option<MemoryReport>,
+    #[serde(deserialize_with = "schema::or_default")]
+    hosts: BoundedList<HostReport, { shards::MAX_REPORTED }>,
 }
 
 /// Reads the values of a producer of the previous release, which sends them only as text.
@@ -216,6 +222,7 @@ impl ReportExtension {
             tcp_fallbacks: report.tcp_fallbacks.clone(),
             attestation: report.attestation.clone(),
             memory: report.memory,
+            hosts: BoundedList(report.hosts.clone()),
             operations: report
                 .members
                 .iter()
@@ -280,6 +287,7 @@ impl ReportExtension {
             tcp_fallbacks: self.tcp_fallbacks,
             attestation: self.attestation,
             memory: self.memory,
+            hosts: self.hosts.0,
             ..report
         }
     }
@@ -331,6 +339,8 @@ impl NodeReport {
             self.producers.iter().map(|producer| producer.subscriptions.len()).sum();
         let unready = self.health.as_ref().map_or(0, |health| health.unready.len());
         let stages: usize = self.pipelines.iter().map(|pipeline| pipeline.stages.len()).sum();
+        let shard_numbers: usize =
+            self.hosts.iter().map(|host| host.held.len() + host.led.len()).sum();
         let records: usize =
             self.rotations.iter().map(|rotation| 1 + rotation.outdated.len()).sum();
 
@@ -356,6 +366,8 @@ impl NodeReport {
                 * size_of::<AccessRecord>()
             + size_of_val(&self.pipelines[..])
             + size_of_val(&self.roles[..])
+            + size_of_val(&self.hosts[..])
+            + shard_numbers * size_of::<u32>()
             + stages * size_of::<StageReport>()
     }
 

@@ -34,6 +34,7 @@ pub struct NetworkBuilder {
     pub(super) is_unsampled: bool,
     /// True if `#[mosaik::main]` waits for the node's shutdown.
     pub(super) is_managed: bool,
+    pub(super) is_in_local_cluster: bool,
 }
 
 impl NetworkBuilder {
@@ -56,6 +57,13 @@ impl NetworkBuilder {
     #[cfg(feature = "main")]
     pub(crate) fn managed(mut self) -> Self {
         self.is_managed = true;
+        self
+    }
+
+    /// Says whether a local cluster has started the node, with all others of its role.
+    #[cfg(feature = "main")]
+    pub(crate) fn in_local_cluster(mut self, is_in_local_cluster: bool) -> Self {
+        self.is_in_local_cluster = is_in_local_cluster;
         self
     }
 

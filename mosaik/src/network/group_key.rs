@@ -6,6 +6,7 @@ use super::{Network, NetworkConfig};
 use crate::{
     groups::{ClientOf, Configure, Connect, GroupKey, GroupReaderOf, Observe},
     id::Digest,
+    shards::{ShardHost, Sharded, ShardedClientOf},
 };
 
 /// The text of the key that a node without a group key and a secret uses. It is part of the ids of stored
@@ -94,5 +95,18 @@ impl Network {
     #[must_use = "the group is left when its last handle is dropped"]
     pub fn reader<M: Observe + Default>(&self) -> GroupReaderOf<M> {
         M::reader(self, self.group_key())
+    }
+
+    /// Makes this node a [host](crate::shards::Shards::host) of a `#[group_state]` with `shards`, under the
+    /// node's [key](Self::group_key).
+    #[must_use = "the host stops when its last handle is dropped"]
+    pub fn host<M: Sharded>(&self) -> ShardHost {
+        self.shards.host::<M>(self.group_key())
+    }
+
+    /// Like [`host`](Self::host), as a [client](crate::shards::ShardedClient), which holds no shard.
+    #[must_use]
+    pub fn sharded_client<M: Sharded>(&self) -> ShardedClientOf<M> {
+        self.shards.client::<M>(self.group_key())
     }
 }

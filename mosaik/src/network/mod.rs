@@ -52,8 +52,8 @@ pub(crate) use self::{
 };
 use crate::{
     discovery::Discovery, functions::Functions, groups::Groups, inspect::Inspector,
-    lifecycle::Shutdown, pipelines::Pipelines, streams::Streams, system::tasks::Tasks,
-    tickets::Zones,
+    lifecycle::Shutdown, pipelines::Pipelines, shards::Shards, streams::Streams,
+    system::tasks::Tasks, tickets::Zones,
 };
 pub use crate::{
     discovery::roles::{RoleError, Roles},
@@ -101,6 +101,7 @@ pub struct Network {
     functions: Functions,
     groups: Groups,
     pipelines: Pipelines,
+    shards: Shards,
     inspector: Inspector,
     admission: Arc<admission::NetworkAdmission>,
     zones: Zones,
@@ -195,6 +196,12 @@ impl Network {
     #[must_use]
     pub fn pipelines(&self) -> &Pipelines {
         &self.pipelines
+    }
+
+    /// Sharded services: state machines that are split over many nodes.
+    #[must_use]
+    pub fn shards(&self) -> &Shards {
+        &self.shards
     }
 
     /// Introspection: what this node and its peers declare and do.

@@ -32,6 +32,7 @@ use crate::{
     inspect::{AttestationReport, InspectParts, Inspector},
     lifecycle::{Readiness, Shutdown},
     pipelines::Pipelines,
+    shards::{HostCensus, Shards, ShardsParts},
     streams::{self, Streams, StreamsParts},
     system::{clock::Clock, disk::Disk, memory::MemoryReport, random::Random, tasks::Tasks},
     telemetry::{MemoryMeter, Meters, Sampler},
@@ -79,7 +80,9 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
     transport.set_admission(admission.clone());
     #[cfg(feature = "tee")]
     let tee = node.tee(&discovery, builder.policies, store.clone());
-    let subsystems = node.start_subsystems(settings, store, telemetry, &transport, &discovery);
+    let census = host_census(&node.config, sim.as_ref(), builder.is_in_local_cluster);
+    let subsystems =
+        node.start_subsystems(settings, store, census, telemetry, &transport, &discovery);
     if !node.config.ticket_validators.is_empty() {
         watch_gate(&node.tasks, &discovery, &transport);
     }
@@ -127,6 +130,7 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
         functions: subsystems.functions,
         groups: subsystems.groups,
         pipelines: subsystems.pipelines,
+        shards: subsystems.shards,
         inspector: subsystems.inspector,
         admission,
         tasks: node.tasks,
@@ -233,6 +237,20 @@ async fn open_data_dir(
     }
 }
 
+/// Returns what knows all hosts of the node's sharded services, if anything does and the node may found.
+fn host_census(
+    config: &NetworkConfig,
+    sim: Option<&SimulatedNode>,
+    is_in_local_cluster: bool,
+) -> Option<HostCensus> {
+    let own = config.roles.declared().iter().find(|role| role.is_own && is_in_local_cluster);
+    let census = match sim {
+        Some(sim) => HostCensus::Simulation(sim.net().clone()),
+        None => HostCensus::LocalCluster(own?.wanted.into()),
+    };
+    (!config.joins_only).then_some(census)
+}
+
 /// The values that all layers of a starting node share. Its methods are the steps of [`start`].
 struct NodeContext {
     config: NetworkConfig,
@@ -263,6 +281,7 @@ struct Subsystems {
     functions: Functions,
     groups: Groups,
     pipelines: Pipelines,
+    shards: Shards,
     inspector: Inspector,
 }
 
@@ -422,6 +441,7 @@ impl NodeContext {
         &self,
         settings: SubsystemSettings,
         store: Option<DiskStore>,
+        census: Option<HostCensus>,
         telemetry: Meters,
         transport: &Transport,
         discovery: &Discovery,
@@ -466,7 +486,7 @@ impl NodeContext {
             random: self.random.clone(),
             config: settings.groups,
             named: NamedSettings::new(settings.group_keyrings, restores, &self.readiness),
-            build: settings.build_id,
+            build: settings.build_id.clone(),
             roles: self.config.roles.clone(),
             storage: self.config.storage,
             joins_only: self.config.joins_only,
@@ -480,6 +500,18 @@ impl NodeContext {
             shutdown: self.shutdown.clone(),
         });
 
+        let shards = Shards::new(ShardsParts {
+            groups: groups.clone(),
+            functions: functions.clone(),
+            discovery: discovery.clone(),
+            tasks: tasks.clone(),
+            random: self.random.clone(),
+            shutdown: self.shutdown.clone(),
+            local: self.secret_key.public(),
+            build: settings.build_id,
+            census,
+        });
+
         let inspector = Inspector::start(InspectParts {
             transport: transport.clone(),
             discovery: discovery.clone(),
@@ -487,6 +519,7 @@ impl NodeContext {
             functions: functions.clone(),
             groups: groups.clone(),
             pipelines: pipelines.clone(),
+            shards: shards.clone(),
             tasks: tasks.clone(),
             attestation: self.attestation.clone(),
             #[cfg(feature = "tee")]
@@ -503,7 +536,7 @@ impl NodeContext {
         };
         tasks.spawn("network.zones", watch.run());
 
-        Subsystems { tasks, zones, streams, functions, groups, pipelines, inspector }
+        Subsystems { tasks, zones, streams, functions, groups, pipelines, shards, inspector }
     }
 
     /// Collects all that the node's shutdown acts on.

@@ -41,6 +41,12 @@ pub fn group_id(key: crate::UniqueId, name: &str) -> crate::GroupId {
     crate::GroupKey::new(key).group_id(&name.into())
 }
 
+/// Returns the id of a sharded service.
+#[must_use]
+pub fn service_id(key: crate::UniqueId, name: &str) -> crate::UniqueId {
+    crate::shards::service_id(&crate::GroupKey::new(key), &name.into())
+}
+
 /// The reader of files and variables.
 pub mod text {
     pub use crate::system::text::{KEY_FILE_MIB, clean, content, is_exact, path, read, secret};

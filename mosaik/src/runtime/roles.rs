@@ -127,6 +127,7 @@ impl<N: MainNetwork, A: MainArgs, V: 'static> RoleFunctions<N, A, V> {
             ProgramSettings::resolve(&program, flags.clone(), N::NETWORKS, variable)?;
         let command = self.arguments.merge(A::command(), None)?;
         settings.warnings.extend(unknown_variables(&command, env::vars_os()));
+        settings.is_local_node = local_node.is_some();
         settings.labels.extend(local_node.map(|name| Label::from(("name", name))));
 
         // A flag that a role of a local cluster lacks is reported once, before any node starts.

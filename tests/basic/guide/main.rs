@@ -19,6 +19,7 @@ mod pipelines;
 mod quorums;
 mod roles;
 mod services;
+mod shards;
 mod storage;
 mod streams;
 mod testing;

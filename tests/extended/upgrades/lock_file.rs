@@ -275,6 +275,18 @@ fn group_gains_commands_and_optional_parameters() {
 }
 
 #[test]
+fn service_keeps_its_shards_and_the_type_of_their_key() {
+    till!(Four [shards = 4, key = u32] u32 { #[key(_at)] pub fn add(&mut self, _at: u32) {} });
+    till!(Eight [shards = 8, key = u32] u32 { #[key(_at)] pub fn add(&mut self, _at: u32) {} });
+    till!(WideKey [shards = 4, key = u64] u32 { #[key(_at)] pub fn add(&mut self, _at: u64) {} });
+    till!(Noting [shards = 4, key = u32] u32 { #[key(_at)] pub fn add(&mut self, _at: u32, _note: Option<u8>) {} });
+    for other in [list!([Eight]), list!([WideKey]), list!([Till])] {
+        assert_change(&list!([Four]), &other, Refused("would be in the wrong shards"));
+    }
+    assert_change(&list!([Four]), &list!([Noting]), ANY_ORDER);
+}
+
+#[test]
 fn renamed_command_and_parameter_need_aliases() {
     till!(Renamed [] u32 { pub fn deposit(&mut self, _amount: u32) {} });
     till!(Aliased [] u32 {

@@ -4,7 +4,7 @@ use proc_macro2::{Span, TokenStream};
 use quote::{format_ident, quote, quote_spanned};
 use syn::{Data, Field, Generics, Ident, Type, parse_quote, spanned::Spanned};
 
-use super::{super::options::Quorum, model::Model, outbox::OutboxField};
+use super::{super::options::Quorum, model::Model, outbox::OutboxField, shards};
 use crate::{
     generics::{folded, travelling},
     group_state::hints,
@@ -18,7 +18,11 @@ pub(super) fn expand(model: &Model) -> TokenStream {
         let join = join(model, &generics);
         let outboxes = outbox_methods(model, &generics);
         let unmarked = unmarked_outboxes(model);
-        quote!(#state #join #outboxes #unmarked)
+        let multiplicity = match &model.settings.sharding {
+            Some(sharding) => shards::expand(model, sharding),
+            None => single_group(model, &generics),
+        };
+        quote!(#state #multiplicity #join #outboxes #unmarked)
     });
     quote!(#item #rest)
 }
@@ -52,6 +56,8 @@ fn state_impl(model: &Model, generics: &Generics) -> TokenStream {
     let on_upgrade = model.settings.on_upgrade.iter();
     let [hook, builder] = ["hook", "builder"].map(local);
     let outboxes = outbox_fields(model);
+    let (shards, key): (Vec<_>, Vec<_>) =
+        model.settings.sharding.iter().map(|sharding| (&sharding.shards, &sharding.key)).unzip();
 
     quote! {
         #[automatically_derived]
@@ -75,6 +81,12 @@ fn state_impl(model: &Model, generics: &Generics) -> TokenStream {
             fn __declare(#builder: #private::groups::GroupBuilder<'_>) -> #private::groups::GroupBuilder<'_> {
                 Self::__mosaik_declare(#builder)
             }
+
+            #(fn __shards() -> #private::core::option::Option<
+                (#private::u32, #private::std::sync::Arc<#private::Schema>),
+            > {
+                #private::core::option::Option::Some((#shards, #private::checked_schema_of::<#key>()))
+            })*
 
             #(fn __declared_zone() -> #private::core::option::Option<#private::ZoneRef> {
                 #private::core::option::Option::Some(#private::core::convert::Into::into(#zone))
@@ -125,6 +137,17 @@ fn state_impl(model: &Model, generics: &Generics) -> TokenStream {
                 #private::checked_schema_of::<Self>()
             }
         }
+    }
+}
+
+fn single_group(model: &Model, generics: &Generics) -> TokenStream {
+    let private = model.krate.private();
+    let name = &model.item.input.ident;
+    let (impl_generics, type_generics, bounds) = generics.split_for_impl();
+    quote! {
+        #[automatically_derived]
+        #[allow(deprecated)]
+        impl #impl_generics #private::groups::SingleGroup for #name #type_generics #bounds {}
     }
 }
 
@@ -239,6 +262,8 @@ fn join(model: &Model, generics: &Generics) -> TokenStream {
     let (impl_generics, type_generics, bounds) = generics.split_for_impl();
     let [network, key, initial, builder] = ["network", "key", "initial", "builder"].map(local);
     let settings = settings(model);
+    let is_sharded = model.settings.sharding.is_some();
+    let refusal = is_sharded.then(|| quote!(for<'__lazy> Self: #private::groups::SingleGroup,));
 
     quote! {
         #[automatically_derived]
@@ -260,6 +285,7 @@ fn join(model: &Model, generics: &Generics) -> TokenStream {
             where
                 Self: #private::groups::GroupStateImplBlock,
                 for<'__lazy> Self: #private::core::default::Default,
+                #refusal
             {
                 Self::join_with(#network, #key, <Self as #private::core::default::Default>::default())
             }
@@ -277,6 +303,7 @@ fn join(model: &Model, generics: &Generics) -> TokenStream {
             ) -> <Self as #private::groups::GroupStateImplBlock>::Handle
             where
                 Self: #private::groups::GroupStateImplBlock,
+                #refusal
             {
                 <Self as #private::groups::GroupStateImplBlock>::open(
                     Self::__mosaik_declare(#network.groups().with_key(#key))
@@ -316,9 +343,11 @@ fn settings(model: &Model) -> TokenStream {
     let snapshot_every = settings.snapshot_every.iter();
     let consensus = settings.consensus.iter();
     let require_ticket = &settings.require_ticket;
+    let family = settings.sharding.as_ref().map(|_| quote!(.__family()));
 
     quote! {
         #quorum
+        #family
         #(.with_storage(#private::groups::Storage::#storage))*
         #(.with_max_voters(#max_voters))*
         #(.with_expected_founders(#expected_founders))*

@@ -4,6 +4,7 @@ mod expand;
 mod model;
 pub(crate) mod outbox;
 mod parse;
+mod shards;
 
 use proc_macro2::TokenStream;
 

@@ -1,9 +1,12 @@
 //! The validated form of a group's state type: checks and naming.
 
+use syn::Member;
+
 use super::{
     super::options::Settings,
     outbox::{self, OutboxField},
     parse::Input,
+    shards,
 };
 use crate::{
     crate_path::CratePath, errors::Errors, intent::Intent, serde_attrs::Derives,
@@ -18,6 +21,8 @@ pub(super) struct Model {
     pub(super) intent: Intent,
     pub(super) settings: Settings,
     pub(super) outboxes: Vec<OutboxField>,
+    /// The field of the type `Mail`, in a type with shards.
+    pub(super) mail: Option<Member>,
     /// False after a structural error, when the impls would only add noise.
     pub(super) sound: bool,
 }
@@ -34,8 +39,18 @@ pub(super) fn model(mut input: Input, errors: &mut Errors) -> Model {
         );
     }
 
+    let is_sharded = input.settings.sharding.is_some();
+    let is_refused = is_sharded && !item.generics.params.is_empty();
+    if is_refused {
+        errors.at(
+            &item.generics,
+            "a type with `shards` cannot be generic: write one type for each service",
+        );
+    }
+
     Model {
-        sound: item.generics.lifetimes().next().is_none(),
+        mail: if is_sharded { shards::mail_field(item, errors) } else { None },
+        sound: item.generics.lifetimes().next().is_none() && !is_refused,
         derives: Derives::plan(item, input.settings.serde, &input.krate, errors),
         intent: Intent::of(input.intent.as_ref(), "intent", &item.ident, errors),
         krate: input.krate,

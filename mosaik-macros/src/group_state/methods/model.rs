@@ -13,6 +13,7 @@ use super::{
     },
     names,
     parse::{Function, ImplBlock, Item},
+    routing::{self, Routing},
     timer::{self, TimerDue},
     travel::Travels,
 };
@@ -25,6 +26,8 @@ pub(super) struct Model {
     /// The name of the state's type.
     pub(super) name: Ident,
     pub(super) methods: Vec<Method>,
+    /// The methods with `#[mail]`.
+    pub(super) handlers: Vec<Method>,
     /// True if serde's derives can be given the path of serde.
     pub(super) sound: bool,
 }
@@ -34,12 +37,16 @@ impl Model {
         &self.block.generics
     }
 
+    pub(super) fn is_sharded(&self) -> bool {
+        self.methods.iter().chain(&self.handlers).any(|method| method.routing.is_some())
+    }
+
     pub(super) fn of_kind(&self, kind: Kind) -> impl Iterator<Item = &Method> {
         self.methods.iter().filter(move |method| method.kind == kind)
     }
 }
 
-/// A method that others can call, or a timer.
+/// A method that others can call, a timer, a mail handler, or a generated command.
 pub(super) struct Method {
     pub(super) kind: Kind,
     pub(super) cfgs: Vec<Attribute>,
@@ -58,6 +65,35 @@ pub(super) struct Method {
     pub(super) output: Type,
     /// Set for a method that only the group calls, with the `self` that its deadline refers to.
     pub(super) timer: Option<(TimerDue, Token![self])>,
+    pub(super) routing: Option<Routing>,
+}
+
+impl Method {
+    /// Returns true if only mosaik calls it.
+    pub(super) fn is_hidden(&self) -> bool {
+        is_private(&self.vis)
+    }
+
+    /// Returns a command whose function `expand/shards.rs` generates.
+    fn generated(name: Ident, variant: Ident, arguments: Vec<(Ident, Type)>) -> Self {
+        let argument = |(field, ty)| Argument { cfgs: Vec::new(), attrs: Vec::new(), field, ty };
+        Self {
+            kind: Kind::Command,
+            cfgs: Vec::new(),
+            docs: Vec::new(),
+            lints: Vec::new(),
+            vis: Visibility::Inherited,
+            name,
+            variant,
+            aliases: Vec::new(),
+            validators: Vec::new(),
+            arguments: arguments.into_iter().map(argument).collect(),
+            context: true,
+            output: parse_quote!(()),
+            timer: None,
+            routing: None,
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -114,8 +150,37 @@ pub(super) fn model(krate: CratePath, mut block: ImplBlock, errors: &mut Errors)
             methods.extend(reader.function(function, errors));
         }
     }
-    let methods = without_doubles(methods, errors);
-    Some(Model { krate, block, name, methods, sound })
+    let is_handler = |method: &Method| method.routing.as_ref().is_some_and(|route| route.is_mail);
+    let (handlers, methods): (Vec<_>, _) = methods.into_iter().partition(is_handler);
+    let handlers = without_doubles(handlers, errors);
+    let mut methods = without_doubles(methods, errors);
+    if !handlers.is_empty() {
+        methods.extend(mail_commands(&krate, &name));
+    }
+    Some(Model { krate, block, name, methods, handlers, sound })
+}
+
+/// Returns the commands by which shards pass mail on. As variants of the user's commands, their mail is
+/// converted between versions like any argument.
+fn mail_commands(krate: &CratePath, state: &Ident) -> [Method; 2] {
+    let private = krate.private();
+    let mail = format_ident!("{state}Mail");
+    let batch = vec![
+        (format_ident!("sender"), parse_quote!(#private::u32)),
+        (format_ident!("items"), parse_quote!(#private::shards::MailItems<#mail>)),
+    ];
+    let delivered =
+        parse_quote!(#private::std::vec::Vec<(#private::u32, #private::shards::MailNumber)>);
+    let delivered = vec![(format_ident!("delivered"), delivered)];
+
+    [
+        Method::generated(format_ident!("__deliver_mail"), format_ident!("__DeliverMail"), batch),
+        Method::generated(
+            format_ident!("__acknowledge_mail"),
+            format_ident!("__AcknowledgeMail"),
+            delivered,
+        ),
+    ]
 }
 
 /// Drops methods whose variant is another's of the kind. Those that are not always there are left
@@ -170,7 +235,10 @@ impl Reader<'_> {
         if timer.is_some() {
             check_timer(function, errors);
         }
-        if errors.count() > before || timer.is_none() && is_private(&function.vis) {
+        let routing = routing::take(&mut function.attrs, errors);
+        let is_handler = routing.as_ref().is_some_and(|routing| routing.is_mail);
+        check_routing(function, routing.as_ref(), errors);
+        if errors.count() > before || timer.is_none() && !is_handler && is_private(&function.vis) {
             return None;
         }
 
@@ -193,6 +261,11 @@ impl Reader<'_> {
                 Travels { what: &what, state: self.state }.outside(ty, errors)
             }
         };
+        if let Some(Routing { key, .. }) = &routing
+            && arguments.iter().all(|argument| argument.field != *key)
+        {
+            errors.at(key, format!("`{}` has no parameter `{key}`", function.sig.ident));
+        }
         if errors.count() > before {
             return None;
         }
@@ -212,8 +285,12 @@ impl Reader<'_> {
             context,
             output,
             timer,
+            routing,
         };
 
+        if is_handler {
+            function.sig.ident = routing::hidden_name(&function.sig.ident);
+        }
         if kind == Kind::Query {
             // The attribute forces them to be public; whether results are used is the caller's.
             function.attrs.push(parse_quote!(#[allow(clippy::must_use_candidate)]));
@@ -262,6 +339,20 @@ impl Reader<'_> {
             });
         }
         (arguments, context)
+    }
+}
+
+fn check_routing(function: &Function, routing: Option<&Routing>, errors: &mut Errors) {
+    let receiver = function.sig.receiver();
+    match routing {
+        Some(Routing { is_mail: true, .. }) => {
+            let is_mutable = receiver.is_some_and(is_mutable);
+            routing::check_handler(function, is_private(&function.vis), is_mutable, errors);
+        }
+        Some(Routing { key, .. }) if is_private(&function.vis) || receiver.is_none() => {
+            errors.at(key, "only a command or a query, a public method with `self`, has a key");
+        }
+        _ => {}
     }
 }
 

@@ -168,6 +168,7 @@ impl StoreSpec<'_> {
             max_voters: config.max_voters,
             expected_founders: config.expected_founders,
             joins_only: config.joins_only,
+            multiplicity: Default::default(),
             snapshot_every: config.snapshot_every,
             has_outbox: self.topics().next().is_some(),
             validators,

@@ -6,13 +6,13 @@ use std::{
     sync::Arc,
 };
 
-use super::{group::Group, options::GroupOptions, reader::GroupReader};
+use super::{family::GroupInstance, group::Group, options::GroupOptions, reader::GroupReader};
 use crate::{
     groups::{
         Client, Groups,
         health::status::FailureCause,
         replica::{
-            config::{GroupConfig, GroupProfile, Title},
+            config::{GroupConfig, GroupProfile, Multiplicity, Title},
             format::{DeclaredFormats, Format},
             machine::{NoOp, StateMachine, machine_formats},
         },
@@ -167,6 +167,9 @@ pub enum JoinError {
         "an outbox needs a strict group, since a replay would renumber its items: set a strict quorum"
     )]
     ElasticOutbox,
+    /// The type has `shards`, and so is no single group.
+    #[error("its type has `shards`, and is no single group: open it with `Network::host`")]
+    NotSingle,
     /// The group cannot be kept on disk, or its stored state does not fit the state machine.
     #[error(transparent)]
     Storage(#[from] crate::groups::StorageError),
@@ -192,6 +195,26 @@ impl<'g> GroupBuilder<'g> {
     pub const fn __declared(mut self) -> Self {
         self.options.is_declared = true;
         self
+    }
+
+    /// Marks the type as one that has only instances.
+    #[doc(hidden)]
+    pub const fn __family(mut self) -> Self {
+        self.options.is_family = true;
+        self
+    }
+
+    /// Chooses one group of a family.
+    pub(crate) fn instance(mut self, instance: GroupInstance) -> Self {
+        self.options.instance = Some(instance);
+        self
+    }
+
+    /// Returns the settings that the groups of a family share, under the family's name and this id.
+    pub(crate) fn family_config(self, id: GroupId, name: &str) -> GroupConfig {
+        let none = UniqueId::zero();
+        let builder = self.instance(GroupInstance { id, family: name.into() }).with_name(name);
+        builder.into_config::<NoOp>(none, 0, none, LeadershipPreference::Normal)
     }
 
     /// Sets the replicated state machine and its initial state. The founder's initial state wins: a
@@ -293,13 +316,20 @@ impl<'g> GroupBuilder<'g> {
         let operators = zone.as_ref().and_then(|zone| zone.operator_validator());
         let zone = zone.map(|zone| zone.label());
 
-        let id = key.group_id(&signature);
+        let (id, of_type, multiplicity) = match options.instance {
+            Some(GroupInstance { id, family }) => (id, Some(family), Multiplicity::Instance),
+            None => {
+                let multiplicity =
+                    if options.is_family { Multiplicity::Family } else { Multiplicity::Single };
+                (key.group_id(&signature), signature.intent_in(&name), multiplicity)
+            }
+        };
         groups.named().with_keyring(GroupConfig {
             keyring: Default::default(),
             title: Title {
                 name: format!("group {}", options.name.as_deref().unwrap_or(&name)).into(),
                 intent: options.name.or_else(|| signature.intent_in(&name)),
-                of_type: signature.intent_in(&name),
+                of_type,
                 voters: "voters",
             },
             profile: GroupProfile {
@@ -318,6 +348,7 @@ impl<'g> GroupBuilder<'g> {
             max_voters: options.max_voters.unwrap_or(DEFAULT_MAX_VOTERS),
             expected_founders: options.expected_founders,
             joins_only: options.joins_only,
+            multiplicity,
             snapshot_every: options.snapshot_every,
             has_outbox: machine.has_outbox,
             validators: options.validators,
@@ -602,7 +633,7 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     }
 }
 
-fn log_failed_join(config: &GroupConfig, error: &JoinError) {
+pub(super) fn log_failed_join(config: &GroupConfig, error: &dyn std::error::Error) {
     let group = config.id.fmt_short();
     let name = &config.title.name;
     tracing::error!(%group, %error, "cannot join the {name}; fix the cause, and join again");
@@ -617,6 +648,9 @@ fn warn_of_default_quorum(groups: &Groups, config: &GroupConfig, machine: TypeId
 
 pub(crate) fn check(config: &GroupConfig) -> Result<(), JoinError> {
     config.consensus.check()?;
+    if config.multiplicity == Multiplicity::Family {
+        return Err(JoinError::NotSingle);
+    }
     if !config.formats.has_rising_versions() {
         return Err(JoinError::Migration);
     }

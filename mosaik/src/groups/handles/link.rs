@@ -3,7 +3,7 @@
 
 use std::{fmt, sync::Arc};
 
-use super::typed::{GroupStateImplBlock, GroupStateStruct};
+use super::typed::{GroupStateImplBlock, GroupStateStruct, SingleGroup};
 use crate::{
     groups::{
         Client, Group, GroupBuilder, GroupCaller, GroupKey, GroupReader, OnceKey, StateMachine,
@@ -57,6 +57,8 @@ pub enum CommandMode<'a> {
     Once(&'a OnceKey),
     /// At once, and without a deadline.
     Unbounded,
+    /// Like `Unbounded`, for a command that somebody sends again if it is lost.
+    Repeated,
 }
 
 impl<M: StateMachine> GroupRoute<M> {
@@ -140,7 +142,7 @@ impl<M: GroupStateImplBlock> Client<M> {
 pub type ClientOf<M> = <M as GroupStateImplBlock>::HandleOver<Client<M>>;
 
 /// Creates the [clients](Client) of a `#[group_state]`. It is a trait so that a type's own `client` wins.
-pub trait Connect: GroupStateStruct + GroupStateImplBlock {
+pub trait Connect: GroupStateStruct + GroupStateImplBlock + SingleGroup {
     /// Returns a client that proves the group's key, and shows the tickets that members need.
     #[must_use]
     fn client(network: &Network, key: impl Into<GroupKey>) -> ClientOf<Self> {
@@ -173,14 +175,14 @@ pub trait Connect: GroupStateStruct + GroupStateImplBlock {
     }
 }
 
-impl<M: GroupStateStruct + GroupStateImplBlock> Connect for M {}
+impl<M: GroupStateStruct + GroupStateImplBlock + SingleGroup> Connect for M {}
 
 /// The handle that [`Observe::reader`] returns.
 pub type GroupReaderOf<M> = <M as GroupStateImplBlock>::HandleOver<GroupReader<M>>;
 
 /// Creates the [readers](GroupReader) of a `#[group_state]`. It is a trait so that a type's own `reader`
 /// wins.
-pub trait Observe: GroupStateStruct + GroupStateImplBlock {
+pub trait Observe: GroupStateStruct + GroupStateImplBlock + SingleGroup {
     /// Joins the group as an observer. It needs the key and the tickets of a member.
     #[must_use = "the group is left when its last handle is dropped"]
     fn reader(network: &Network, key: impl Into<GroupKey>) -> GroupReaderOf<Self>
@@ -202,10 +204,10 @@ pub trait Observe: GroupStateStruct + GroupStateImplBlock {
     }
 }
 
-impl<M: GroupStateStruct + GroupStateImplBlock> Observe for M {}
+impl<M: GroupStateStruct + GroupStateImplBlock + SingleGroup> Observe for M {}
 
 /// Opens a `#[group_state]` with further options. It is a trait so that a type's own functions win.
-pub trait Configure: GroupStateStruct + GroupStateImplBlock {
+pub trait Configure: GroupStateStruct + GroupStateImplBlock + SingleGroup {
     /// Like the generated `join`. `configure` gets a builder with the attribute's options.
     ///
     /// ```no_run
@@ -263,4 +265,4 @@ pub trait Configure: GroupStateStruct + GroupStateImplBlock {
     }
 }
 
-impl<M: GroupStateStruct + GroupStateImplBlock> Configure for M {}
+impl<M: GroupStateStruct + GroupStateImplBlock + SingleGroup> Configure for M {}

@@ -4,6 +4,7 @@ pub(crate) mod builder;
 pub(crate) mod client;
 pub(crate) mod divergence;
 pub(crate) mod error;
+pub(crate) mod family;
 pub(crate) mod group;
 pub(crate) mod groups;
 pub(crate) mod link;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use super::family::GroupInstance;
 use crate::{
     groups::types::{
         client_tickets::ClientTickets,
@@ -21,6 +22,9 @@ pub(super) struct GroupOptions {
     pub(super) max_voters: Option<usize>,
     pub(super) expected_founders: Option<usize>,
     pub(super) joins_only: bool,
+    /// True if the type has only instances.
+    pub(super) is_family: bool,
+    pub(super) instance: Option<GroupInstance>,
     pub(super) snapshot_every: Option<u64>,
     pub(super) validators: Vec<Arc<dyn TicketValidator>>,
     /// Those of the validators that only the attribute names.
@@ -52,6 +56,7 @@ impl GroupOptions {
             self.client_tickets.admission = declared.client_tickets.admission;
         }
 
+        self.is_family |= declared.is_family;
         self.consensus = self.consensus.take().or(declared.consensus);
         self.snapshot_every = self.snapshot_every.or(declared.snapshot_every);
         self.holds_readiness = self.holds_readiness.or(declared.holds_readiness);

@@ -142,6 +142,8 @@ pub(crate) struct Registry {
     pub(super) default_quorums: Mutex<BTreeSet<TypeId>>,
     /// The members that could not be opened, also those of a group that the node is in already.
     pub(super) unopened: WeakList<MemberState>,
+    /// The instances of the families that this node uses. Its start-up waits for none that only peers hold.
+    pub(super) instances: Mutex<BTreeSet<GroupId>>,
     leaders: Arc<LeaderCounts>,
     /// Cancelled when the node leaves all groups.
     leaving: CancellationToken,
@@ -168,6 +170,7 @@ impl Registry {
             recorder: OnceLock::new(),
             default_quorums: Mutex::default(),
             unopened: WeakList::default(),
+            instances: Mutex::default(),
             leaders: Arc::default(),
             leaving: CancellationToken::new(),
             members: tokio_util::task::TaskTracker::new(),
@@ -202,7 +205,7 @@ impl Registry {
         has_opened_all: bool,
         may_find_peers_late: bool,
     ) -> Option<&'static str> {
-        let opened: BTreeSet<GroupId> = self.groups.lock().keys().copied().collect();
+        let mut opened: BTreeSet<GroupId> = self.groups.lock().keys().copied().collect();
         let catalog = self.node.discovery.catalog();
         let peers = || catalog.peers().filter(|peer| *peer.id() != self.node.local);
 
@@ -219,6 +222,7 @@ impl Registry {
             );
         }
 
+        opened.extend(&*self.instances.lock());
         let has_opened_nothing = opened.is_empty() && self.clients.lock().is_empty();
         // A peer with a group in common probably runs the same program.
         let is_alike = |groups: &&BTreeSet<_>| has_opened_nothing || !groups.is_disjoint(&opened);
@@ -356,7 +360,7 @@ impl Registry {
             || !readers::has_enough_members(&self.node.discovery, &config.id)
     }
 
-    fn store_with_log(&self, group: &GroupId) -> Option<&DiskStore> {
+    pub(super) fn store_with_log(&self, group: &GroupId) -> Option<&DiskStore> {
         let last = |store: &DiskStore| store.read(group, StoredMember::last_index).flatten();
         self.node.store.as_ref().filter(|store| last(store).is_some())
     }
@@ -407,8 +411,9 @@ impl Registry {
     }
 
     fn new_caller(&self, config: GroupConfig, tasks: Tasks) -> Arc<GroupCaller> {
+        let joins_only = config.joins_only || self.node.joins_only && !config.is_instance();
         GroupCaller::new(GroupCallerParts {
-            config: GroupConfig { joins_only: config.joins_only || self.node.joins_only, ..config },
+            config: GroupConfig { joins_only, ..config },
             leaders: self.leaders.clone(),
             local: self.node.local,
             discovery: self.node.discovery.clone(),

@@ -79,6 +79,11 @@ pub trait GroupStateStruct: Sized + 'static {
     /// The fields with `#[outbox]`.
     const __OUTBOXES: &'static [OutboxField<Self>] = &[];
 
+    /// Returns the `shards` of the attribute, and the schema of its `key`.
+    fn __shards() -> Option<(u32, Arc<Schema>)> {
+        None
+    }
+
     /// Sets the options of the attribute.
     fn __declare(builder: GroupBuilder<'_>) -> GroupBuilder<'_>;
 
@@ -126,6 +131,14 @@ pub trait GroupStateImplBlock: StateMachine {
     /// Wraps a link in the generated handle.
     fn __over<L: QueryLink<State = Self>>(link: L) -> Self::HandleOver<L>;
 }
+
+/// Implemented by `#[group_state]` on a type without `shards`.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not the state of a single group",
+    note = "open a type with `shards` by `network.host::<{Self}>()` or \
+            `network.sharded_client::<{Self}>()`; it has no readers, and ends no pipeline"
+)]
+pub trait SingleGroup {}
 
 /// Implemented by each `#[group_state] impl`, so that the conflict of two explains itself.
 #[expect(non_camel_case_types)]

@@ -44,6 +44,7 @@ pub struct GroupConfig {
     pub(crate) max_voters: usize,
     pub(crate) expected_founders: Option<usize>,
     pub(crate) joins_only: bool,
+    pub(crate) multiplicity: Multiplicity,
     /// `None` unless the program has set it.
     pub(crate) snapshot_every: Option<u64>,
     /// True if the state has an outbox or a topic.
@@ -85,6 +86,10 @@ impl GroupConfig {
 
     pub(crate) fn is_collection(&self) -> bool {
         &*self.profile.kind != "group"
+    }
+
+    pub(crate) fn is_instance(&self) -> bool {
+        self.multiplicity == Multiplicity::Instance
     }
 
     /// Returns true for a reader of a collection.
@@ -210,6 +215,18 @@ impl GroupConfig {
         let entry: &PeerEntry = peer;
         entry.validate_tickets(&self.validators).is_ok()
     }
+}
+
+/// The number of groups that a name and a key stand for.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Multiplicity {
+    #[default]
+    Single,
+    /// They stand for a family of groups, and none of those is chosen.
+    Family,
+    /// One group of a family. Its owner places the members and the leader. So a member founds only until
+    /// the group opens, ends when it is removed, and hands no leadership back.
+    Instance,
 }
 
 /// The words that name a group and its voters in log lines.

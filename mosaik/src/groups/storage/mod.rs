@@ -7,6 +7,7 @@ mod change;
 mod commit;
 mod content;
 mod damage;
+mod family;
 mod folder;
 mod formats;
 #[cfg(any(test, feature = "fuzzing"))]

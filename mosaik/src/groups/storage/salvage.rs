@@ -6,6 +6,7 @@ use super::{
     StoredChange, StoredMember,
     change::{GroupChange, StoredMembers},
     damage::{self, DAMAGED},
+    family::FAMILY,
     folder::{StoreFolder, number_of},
     formats::FORMAT,
     membership::MEMBERSHIP,
@@ -114,7 +115,8 @@ fn check_small_files(
     let all = |extension| folder.unused(extension, &|_| false);
     let mut defects = Vec::new();
     if is_key_right {
-        let paths = [all(FORMAT)?, all(MEMBERSHIP)?, all(OUTDATED)?, all(PROVENANCE)?].concat();
+        let hashed = [FAMILY, FORMAT, MEMBERSHIP, OUTDATED, PROVENANCE].map(all);
+        let paths = hashed.into_iter().collect::<Result<Vec<_>, _>>()?.concat();
         defects.extend(paths.iter().filter_map(|path| folder.read_hashed(path).err()));
     }
 

@@ -123,6 +123,14 @@ impl Worker {
                     }
                     return;
                 }
+                Effect::Discard { reason: reason @ DiscardReason::Removed, .. }
+                    if self.cx.config().is_instance() =>
+                {
+                    self.discard(reason).await;
+                    self.cx.core.set_leaving();
+                    self.exit = Some(WorkerExit::Left);
+                    return;
+                }
                 Effect::Discard { reason, retain, .. } => {
                     Some(self.leave_incarnation(reason, retain).await)
                 }

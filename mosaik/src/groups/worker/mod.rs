@@ -104,7 +104,7 @@ use crate::{
 
 pub(crate) use self::{
     persistence::stored_format,
-    spec::agreement,
+    spec::{agreement, autopilot as autopilot_settings},
     supervisor::{
         WorkerParts, WorkerSuccession, add_to_record, announce, remove_observer_tag, run, serve,
     },

@@ -46,6 +46,7 @@ pub(super) fn formation(core: &MemberState, clock: &Clock) -> formation::Config 
     formation.reluctant = is_reluctant(config);
     formation.awaits_restore = core.awaits_restore();
     formation.joins_only = config.joins_only;
+    formation.founds_once = config.is_instance();
     formation.group = config.id;
     formation.is_on_disk = is_on_disk(config);
     formation.replays = config.replays();
@@ -68,13 +69,14 @@ pub(super) fn is_reluctant(config: &GroupConfig) -> bool {
     matches!(config.preference, LeadershipPreference::Reluctant { .. })
 }
 
-pub(super) fn autopilot(config: &GroupConfig) -> autopilot::Settings {
+pub(crate) fn autopilot(config: &GroupConfig) -> autopilot::Settings {
     let consensus = config.consensus();
     let mut settings = autopilot::Settings::new(strict(config), config.max_voters());
     settings.replace_after = is_on_disk(config).then_some(consensus.replace_after);
     settings.fresh = fresh(&timing(config));
     settings.evict_after = consensus.evict_after;
     settings.stabilization = consensus.stabilization;
+    settings.hands_back = !config.is_instance();
     settings
 }
 

@@ -29,6 +29,7 @@ use crate::{
     id::PeerId,
     pipelines::Pipelines,
     schema::declaration::{Declarations, SchemaChoice},
+    shards::Shards,
     streams::Streams,
     system::tasks::Tasks,
     transport::{CloseReason, Exchange, ReceiveLimits, RequestError, StreamKind, Transport},
@@ -65,6 +66,7 @@ pub(crate) struct InspectParts {
     pub(crate) functions: Functions,
     pub(crate) groups: Groups,
     pub(crate) pipelines: Pipelines,
+    pub(crate) shards: Shards,
     pub(crate) tasks: Tasks,
     /// The node's attestation writes its measurements and policies there.
     pub(crate) attestation: Arc<sync::Mutex<AttestationReport>>,
@@ -278,6 +280,7 @@ impl InspectServer {
             departed: Default::default(),
             memory: (self.parts.memory)(),
             pipelines: self.parts.pipelines.reports(),
+            hosts: self.parts.shards.reports(),
             roles: groups.roles().declared().to_vec(),
             clients: groups.client_reports(),
             tcp_peers: over_tcp.map(|link| link.peer()).collect(),

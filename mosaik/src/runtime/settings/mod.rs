@@ -50,6 +50,8 @@ pub(crate) struct ProgramSettings {
     pub(crate) networks: Vec<NetworkSettings>,
     pub(crate) roles: Roles,
     pub(crate) cluster: ClusterMode,
+    /// True for a node that a local cluster has started.
+    pub(crate) is_local_node: bool,
     /// The directory that holds the folders of all networks.
     pub(crate) data_dir: Option<PathBuf>,
     pub(crate) bootstrap: Vec<Bootstrap>,
@@ -135,6 +137,7 @@ impl ProgramSettings {
             networks,
             roles,
             cluster,
+            is_local_node: false,
             data_dir,
             key_source,
             #[cfg(feature = "jwt")]
@@ -266,6 +269,7 @@ impl ProgramSettings {
             .named(&network.name)
             .with_discovery(discovery)
             .with_roles(self.roles.clone())
+            .in_local_cluster(self.is_local_node)
             .with_storage(self.storage)
             .with_key_source(self.key_source.clone())
             .with_groups(groups::Config::builder().with_upgrade(self.upgrade))

@@ -1,7 +1,7 @@
 //! The simulated network: its nodes, paths and counters.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::{BTreeMap, BTreeSet, HashMap},
     ops::RangeInclusive,
     sync::{Arc, Weak},
     time::Duration,
@@ -16,7 +16,7 @@ use super::{
     traffic::{Event, EventDigest, Traffic, TrafficCounters},
 };
 use crate::{
-    id::PeerId,
+    id::{PeerId, UniqueId},
     system::{random::Random, tasks::Tasks},
     transport::connection::LaneKind,
     util::sync::Mutex,
@@ -75,6 +75,8 @@ pub(super) struct SimNetState {
     pub(super) quality: LinkQuality,
     counters: BTreeMap<PeerId, Arc<TrafficCounters>>,
     connections: Vec<Weak<SimConnectionState>>,
+    /// See [`SimNet::count_with`].
+    counted: BTreeMap<UniqueId, BTreeSet<PeerId>>,
 }
 
 impl SimNetState {
@@ -94,6 +96,14 @@ impl SimNetState {
 }
 
 impl SimNet {
+    /// Counts a node under an id, and returns the number of all that ever were, whether they are in reach or not.
+    pub(crate) fn count_with(&self, id: UniqueId, node: PeerId) -> usize {
+        let mut world = self.world.lock();
+        let nodes = world.counted.entry(id).or_default();
+        nodes.insert(node);
+        nodes.len()
+    }
+
     pub(crate) fn new(seed: u64, config: SimConfig) -> Self {
         Self {
             world: Arc::default(),

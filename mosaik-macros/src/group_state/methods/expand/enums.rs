@@ -30,6 +30,13 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
     types.into_iter().collect()
 }
 
+/// The enum of the calls of all mail handlers.
+pub(super) fn mail(model: &Model, name: &Ident) -> TokenStream {
+    let doc = format!("The mail between the shards of [`{}`].", model.name);
+    let variants = model.handlers.iter().map(|handler| (handler, request_variant(handler)));
+    item(model, name, &doc, &Vec::from_iter(variants))
+}
+
 fn of_kind(
     model: &Model,
     kind: Kind,
@@ -44,7 +51,7 @@ fn request_variant(method: &Method) -> TokenStream {
     let fields = arguments
         .iter()
         .map(|Argument { cfgs, attrs, field, ty }| quote!(#(#cfgs)* #(#attrs)* #field: #ty));
-    let hidden = method.timer.is_some().then(|| quote!(#[doc(hidden)]));
+    let hidden = method.is_hidden().then(|| quote!(#[doc(hidden)]));
     quote!(#(#cfgs)* #(#docs)* #(#aliases)* #hidden #variant { #(#fields,)* })
 }
 

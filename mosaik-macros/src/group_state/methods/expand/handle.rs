@@ -63,7 +63,9 @@ fn methods(model: &Model, names: &Names, kind: Kind) -> TokenStream {
     let methods = model
         .methods
         .iter()
-        .filter(|method| method.kind == kind && method.timer.is_none())
+        .filter(|method| method.kind == kind && !method.is_hidden())
+        // The handle of one shard could take a key to the wrong one.
+        .filter(|method| kind == Kind::Query || method.routing.is_none())
         .map(|method| self::method(model, names, method));
 
     quote! {

@@ -22,6 +22,10 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
 
     let [asked, context] = ["asked", "context"].map(local);
     let apply = calls(model, names, Kind::Command, &asked, &context);
+    let apply = match model.handlers.is_empty() {
+        true => apply,
+        false => with_mail_time(model, &apply, &context),
+    };
     let answers = calls(model, names, Kind::Query, &asked, &context);
     let methods = model.of_kind(Kind::Command).map(|Method { cfgs, name, .. }| {
         let name = name.unraw().to_string();
@@ -145,6 +149,17 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
                 #private::core::option::Option::Some(#other_half::schema())
             }
         }
+    }
+}
+
+fn with_mail_time(model: &Model, apply: &TokenStream, context: &Ident) -> TokenStream {
+    let private = model.krate.private();
+    let response = local("response");
+    quote! {
+        #private::shards::set_time(self, #private::core::option::Option::Some(#context));
+        let #response = #apply;
+        #private::shards::set_time(self, #private::core::option::Option::None);
+        #response
     }
 }
 
@@ -273,10 +288,10 @@ fn arm(model: &Model, names: &Names, method: &Method, context: &Ident) -> TokenS
 }
 
 /// The variable that holds an argument, under a name that nothing of the user's can be.
-fn value(field: &Ident) -> Ident {
+pub(super) fn value(field: &Ident) -> Ident {
     local(&format_ident!("{}_", field.unraw()).to_string())
 }
 
-fn local(name: &str) -> Ident {
+pub(super) fn local(name: &str) -> Ident {
     Ident::new(name, Span::mixed_site())
 }

@@ -3,6 +3,7 @@
 mod enums;
 mod handle;
 mod machine;
+mod shards;
 
 use proc_macro2::TokenStream;
 use quote::{format_ident, quote};
@@ -19,7 +20,8 @@ pub(super) fn expand(model: &Model) -> TokenStream {
         let machine = machine::expand(model, &names);
         let handle = handle::expand(model, &names);
         let hints = hints(model);
-        hints::only_block(&model.name, &quote!(#hints #enums #machine #handle))
+        let shards = model.is_sharded().then(|| shards::expand(model, &names));
+        hints::only_block(&model.name, &quote!(#hints #enums #machine #handle #shards))
     });
     quote!(#block #rest)
 }

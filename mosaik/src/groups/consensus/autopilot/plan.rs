@@ -442,7 +442,7 @@ impl Autopilot {
         let willing = view.voters.iter().filter(|voter| health::is_willing(view, voter));
         let first = willing.min_by_key(|voter| state(voter).precedence)?;
         let evens_out = state(first).led_groups + 1 < state(&view.me).led_groups;
-        (evens_out && self.returned.contains(first)).then_some(*first)
+        (self.settings.hands_back && evens_out && self.returned.contains(first)).then_some(*first)
     }
 
     fn hand_back(&mut self, view: &AutopilotView, now: Instant) -> Option<Action> {

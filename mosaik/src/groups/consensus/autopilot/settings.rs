@@ -23,6 +23,8 @@ pub(crate) struct Settings {
     pub(crate) lag: u64,
     /// The shortest interval between a reluctant leader's attempts to transfer leadership.
     pub(crate) transfer_every: Duration,
+    /// True if a leader hands the group back to its preferred voter, to even the nodes out.
+    pub(crate) hands_back: bool,
 }
 
 impl Settings {
@@ -37,6 +39,7 @@ impl Settings {
             stabilization_max: Duration::from_secs(600),
             lag: 64,
             transfer_every: Duration::from_secs(30),
+            hands_back: true,
         }
     }
 }

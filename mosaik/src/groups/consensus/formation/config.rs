@@ -28,6 +28,8 @@ pub(crate) struct Config {
     pub(crate) has_lost_log: bool,
     /// See [`Self::never_founds`].
     pub(crate) joins_only: bool,
+    /// True if this node only joins once it has seen the group open.
+    pub(crate) founds_once: bool,
     /// True if this node was started for a restore, and has seen no state yet.
     pub(crate) awaits_restore: bool,
     /// The Raft timing of an incarnation that this node founds.
@@ -67,6 +69,7 @@ impl Config {
             is_on_disk: false,
             has_lost_log: false,
             joins_only: false,
+            founds_once: false,
             awaits_restore: false,
             timing: Timing::default(),
             bootstrap_delay: Duration::from_secs(1),
@@ -89,7 +92,7 @@ impl Config {
 
     /// A restore needs a new group, also on a node that otherwise only joins.
     pub(super) const fn never_founds(&self) -> bool {
-        self.joins_only && !self.awaits_restore
+        self.joins_only && (self.founds_once || !self.awaits_restore)
     }
 }
 

@@ -276,6 +276,7 @@ impl Formation {
             Input::Raft(view) => {
                 if view.member == self.me && self.incarnation() == Some(view.incarnation) {
                     self.config.awaits_restore &= !view.is_restored && view.logged == 0;
+                    self.config.joins_only |= self.config.founds_once && view.open;
                     self.raft = Some(view);
                 }
             }

@@ -190,6 +190,7 @@ impl<M: StateMachine> CommandSender<M> {
             CommandMode::Plain => (None, Kind::Execute),
             CommandMode::Once(key) => (Some(key), Kind::Execute),
             CommandMode::Unbounded => (None, Kind::Unbounded),
+            CommandMode::Repeated => (None, Kind::Repeated),
         };
 
         let started = self.submit_one(&command, key, kind);

@@ -162,6 +162,8 @@ pub(crate) enum Kind {
     /// Like `Response`, without a deadline, and even a full queue takes the call. So no later call can
     /// overtake it. Its caller must limit the number of such calls.
     Unbounded,
+    /// Like `Unbounded`, but a client that stops does not wait for it.
+    Repeated,
     /// Once the leader has appended them.
     Feed,
 }
@@ -174,7 +176,11 @@ impl Kind {
         ) {
             return true;
         }
-        self != Self::Unbounded
+        !self.is_unbounded()
+    }
+
+    pub(super) fn is_unbounded(self) -> bool {
+        matches!(self, Self::Unbounded | Self::Repeated)
     }
 }
 

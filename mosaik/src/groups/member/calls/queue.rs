@@ -127,7 +127,7 @@ impl Queue {
         kind: Kind,
         limit: Duration,
     ) -> Result<SubmittedCall, EncodedCall> {
-        if self.waiting.load(Ordering::Relaxed) > 0 && kind != Kind::Unbounded {
+        if self.waiting.load(Ordering::Relaxed) > 0 && !kind.is_unbounded() {
             return Err(call);
         }
         let until = deadline(call.timeout().unwrap_or(limit));
@@ -144,7 +144,7 @@ impl Queue {
         let mut calls = self.calls.lock();
 
         let is_full = calls.len() >= MAX_CALLS || calls.bytes() + call.bytes() > MAX_CALL_BYTES;
-        if is_full && calls.len() > 0 && kind != Kind::Unbounded {
+        if is_full && calls.len() > 0 && !kind.is_unbounded() {
             return Err(call);
         }
         if self.closed.load(Ordering::Relaxed) {
@@ -222,6 +222,10 @@ impl Queue {
     pub(crate) fn counts(&self) -> (u64, usize) {
         let calls = self.calls.lock();
         (calls.pushed(), calls.len())
+    }
+
+    pub(crate) fn unrepeated(&self) -> usize {
+        self.calls.lock().unrepeated()
     }
 
     /// Returns true if no call is outstanding.

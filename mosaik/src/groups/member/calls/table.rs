@@ -124,7 +124,7 @@ impl<W> Default for CallTable<W> {
 
 impl<W> OutstandingCall<W> {
     fn is_unbounded(&self) -> bool {
-        self.caller.as_ref().is_some_and(|caller| caller.kind == Kind::Unbounded)
+        self.caller.as_ref().is_some_and(|caller| caller.kind.is_unbounded())
     }
 
     /// Returns the index of the call's last command, if it is at or below the commit index `limit`.
@@ -207,6 +207,12 @@ impl<W> CallTable<W> {
     /// Returns the number of outstanding calls.
     pub(crate) fn len(&self) -> usize {
         self.unsent.len() + self.sent.len()
+    }
+
+    /// Returns the number of outstanding calls that nobody would send again.
+    pub(crate) fn unrepeated(&self) -> usize {
+        let callers = self.unsent.iter().chain(&self.sent).filter_map(|call| call.caller.as_ref());
+        self.len() - callers.filter(|caller| caller.kind == Kind::Repeated).count()
     }
 
     /// Returns the total size of the outstanding calls.

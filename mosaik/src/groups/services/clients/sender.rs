@@ -59,7 +59,7 @@ impl Drop for ClientHandle {
 /// Waits for the outstanding calls, as long as one call would at most.
 pub(crate) async fn flush(core: Arc<GroupCaller>) {
     let deadline = Instant::now() + core.limit();
-    while let (_, calls @ 1..) = core.queue().counts() {
+    while let calls @ 1.. = core.queue().unrepeated() {
         let deadline = core.queue().extend_deadline(deadline, core.limit());
         if Instant::now() >= deadline.min(core.shutdown().leave_by()) {
             let config = core.config();

@@ -2,7 +2,7 @@
 
 use std::{marker::PhantomData, ops::Deref, sync::Arc};
 
-use super::entry::{LockEntry, LockPart, QUERY_ROLES};
+use super::entry::{KEY_ROLE, LockEntry, LockPart, QUERY_ROLES};
 use crate::{
     collections::{Collection, CollectionConfig, ReplicatedStruct, collection_formats, roles_of},
     functions::Response,
@@ -70,8 +70,10 @@ impl<M: GroupStateStruct + StateMachine> Lockable<kind::group> for M {
         let queries = QUERY_ROLES.iter().zip(schemas);
         let queries =
             queries.filter_map(|(role, schema)| Some(((*role).into(), schema.layout()?.clone())));
+        let key = M::__shards()
+            .and_then(|(shards, key)| Some((format!("{KEY_ROLE}{shards}"), key.layout()?.clone())));
         if let Some(part) = declaration.entry.parts.first_mut() {
-            part.layouts.extend(queries);
+            part.layouts.extend(queries.chain(key));
         }
         declaration
     }

@@ -14,6 +14,8 @@ use crate::{
 
 /// The roles of the types that only a group's clients depend on. They are no part of its format.
 pub(super) const QUERY_ROLES: [&str; 2] = ["query", "answer"];
+/// The role of the key of a sharded service, which the number of shards follows. It is no part either.
+pub(super) const KEY_ROLE: &str = "key-of-";
 
 #[derive(Debug)]
 pub(super) struct LockEntry {
@@ -47,10 +49,19 @@ impl LockEntry {
         text(self) == text(other)
     }
 
+    /// Returns the text that has the number of shards and the type of their key, if there are shards.
+    pub(super) fn sharding(&self) -> Option<String> {
+        let mut layouts = self.parts.iter().flat_map(|part| &part.layouts);
+        let (role, layout) = layouts.find(|(role, _)| role.starts_with(KEY_ROLE))?;
+        Some(write_layout(role, layout).to_string())
+    }
+
     /// Returns the agreed format of a group whose members all have this declaration.
     pub(super) fn format(&self) -> Format {
         let part = |LockPart { name, kind, layouts }: &LockPart| {
-            let layouts = layouts.iter().filter(|(role, _)| !QUERY_ROLES.contains(&&**role));
+            let layouts = layouts
+                .iter()
+                .filter(|(role, _)| !QUERY_ROLES.contains(&&**role) && !role.starts_with(KEY_ROLE));
             let layouts = layouts.map(|(_, layout)| Layout::clone(layout).into());
             FormatPart { name: name.clone(), kind: kind.clone(), layouts: layouts.collect() }
         };

@@ -58,6 +58,14 @@ fn compare_formats(old: &LockEntry, new: &LockEntry, formats: &DeclaredFormats) 
         return Err(JoinError::Migration.to_string());
     }
 
+    if old.sharding() != new.sharding() {
+        return Err(
+            "the number of shards or the type of their key has changed, so stored data would be \
+            in the wrong shards; keep both as they were"
+                .into(),
+        );
+    }
+
     let binding = formats.bind(&Arc::new(old.format())).map_err(|refusal| {
         let unknown = "the types of an earlier version are not known; raise `version` and add \
             `migrate` from a declaration with the locked types";

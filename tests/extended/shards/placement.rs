@@ -1,0 +1,146 @@
+//! Growing, retiring and replacing.
+
+use mosaik::{
+    discovery,
+    shards::Error,
+    testing::{Deployments, DiskCondition, DiskFaults, simulate},
+};
+
+use super::*;
+
+/// Returns the names of the groups of which a node is a member.
+async fn memberships(cluster: &Cluster, node: usize) -> Vec<String> {
+    let node = &cluster.nodes[node];
+    let report = node.inspector().status(node.local().id()).await.unwrap();
+    report.members.into_iter().filter_map(|member| member.declaration.intent).collect()
+}
+
+#[test]
+fn added_host_takes_its_share_and_a_retired_one_hands_it_over() {
+    simulate(1, async |simulation| {
+        let mut cluster = Cluster::founded::<Bank>(simulation, 3).await;
+        let bank = cluster.bank();
+        fund(&bank).await;
+        assert!(
+            matches!(cluster.retire(1).await, Err(Error::Refused(why)) if why.contains("2 running hosts"))
+        );
+        assert!(
+            matches!(cluster.retire(0).await, Err(Error::Refused(why)) if why.contains("is no host"))
+        );
+
+        cluster.add(3).await;
+        cluster.until_spread(SHARDS, 6).await;
+        for node in 1..=3 {
+            cluster.retire(node).await.unwrap();
+            cluster.kill(node);
+        }
+        assert_funds_are_whole(&bank).await;
+
+        // It may not have learned of its last eviction, and stays retired.
+        cluster.restart(3).await;
+        sleep(secs(10)).await;
+        assert_eq!(memberships(&cluster, 3).await, [""; 0]);
+        cluster.restart(3).await;
+        assert_eq!(memberships(&cluster, 3).await, [""; 0], "its disk holds no group");
+    });
+}
+
+#[test]
+fn short_stop_moves_nothing_and_a_long_one_is_repaired() {
+    simulate(1, async |simulation| {
+        let mut cluster = Cluster::founded::<Bank>(simulation, 4).await;
+        let bank = cluster.bank();
+        fund(&bank).await;
+        let held = |cluster: &Cluster| [2, 3, 4].map(|node| cluster.report(node).held);
+        let before = held(&cluster);
+
+        cluster.kill(1);
+        sleep(REPLACE_AFTER - secs(5)).await;
+        assert_eq!(held(&cluster), before);
+        cluster.restart(1).await;
+        cluster.until_spread(SHARDS, 4).await;
+        assert_eq!(held(&cluster), before);
+
+        cluster.kill(1);
+        cluster.until_spread(SHARDS, 3).await;
+        cluster.kill(2);
+        assert_funds_are_whole(&bank).await;
+
+        // It returns with copies that the shards have evicted, and gets a new share.
+        cluster.restart(2).await;
+        cluster.restart(1).await;
+        cluster.until_spread(SHARDS, 4).await;
+        assert_funds_are_whole(&bank).await;
+    });
+}
+
+#[test]
+fn host_whose_disk_has_failed_is_replaced() {
+    simulate(1, async |simulation| {
+        let mut cluster = Cluster::founded::<Bank>(simulation, 4).await;
+        let bank = cluster.bank();
+        cluster.nodes.set_disk(1, DiskCondition::FailingWrites);
+        fund(&bank).await;
+
+        let has_all = |host: &HostReport| host.held.len() == SHARDS as usize;
+        let is_repaired = |hosts: &[HostReport]| {
+            hosts[1..].iter().all(has_all) && hosts.iter().any(|host| host.moving == Some(0))
+        };
+        cluster.until("repaired", is_repaired).await;
+        cluster.kill(2);
+        assert_funds_are_whole(&bank).await;
+    });
+}
+
+#[test]
+fn dead_host_is_retired_at_once() {
+    simulate(1, async |simulation| {
+        let mut cluster = Cluster::founded::<Bank>(simulation, 4).await;
+        cluster.kill(2);
+        timeout(REPLACE_AFTER - secs(10), cluster.retire(2)).await.unwrap().unwrap();
+        assert!((0..SHARDS).all(|shard| cluster.holders(shard) == [1, 3, 4]));
+    });
+}
+
+#[test]
+fn new_host_waits_until_all_run_one_build() {
+    simulate(1, async |simulation| {
+        let mut cluster = Cluster::founded::<Bank>(simulation, 3).await;
+        cluster.add_with(|builder| builder.with_build_id("new")).await;
+        let paused = Some("its hosts run different builds".to_owned());
+        cluster.until("paused", |hosts| hosts.iter().any(|host| host.paused == paused)).await;
+
+        for node in 1..=3 {
+            assert!(cluster.report(4).held.is_empty());
+            cluster.nodes.deploy(node, "new").await;
+            cluster.hosts[node] = Some((cluster.open)(&cluster.nodes[node]));
+            within(cluster.nodes[node].readiness().wait()).await.unwrap();
+        }
+        cluster.until_spread(SHARDS, 4).await;
+    });
+}
+
+#[test]
+fn each_shard_spans_the_sites_and_a_lost_site_fills_no_other() {
+    simulate(1, async |simulation| {
+        let mut cluster = Cluster::empty::<Bank>(simulation).await;
+        for site in ["a", "b", "c", "a", "b", "c"] {
+            let settings = discovery::Config::builder().with_failure_domain(site);
+            cluster.add_with(|builder| builder.with_discovery(settings)).await;
+        }
+        cluster.found("bank", 6).await.unwrap();
+        let sites = |cluster: &Cluster, shard| {
+            let mut sites =
+                Vec::from_iter(cluster.holders(shard).iter().map(|node| (node - 1) % 3));
+            sites.sort_unstable();
+            sites
+        };
+        assert!((0..SHARDS).all(|shard| sites(&cluster, shard) == [0, 1, 2]));
+
+        cluster.kill(1);
+        cluster.kill(4);
+        sleep(REPLACE_AFTER * 2).await;
+        assert!((0..SHARDS).all(|shard| sites(&cluster, shard) == [1, 2]));
+        fund(&cluster.bank()).await;
+    });
+}

@@ -1,0 +1,40 @@
+use mosaik::{Network, shards::Mail};
+
+#[mosaik::group_state("wallet", quorum = 3, shards = 4, key = String)]
+#[derive(Clone, Default)]
+struct Wallet {
+    coins: u64,
+    mail: Mail<Self>,
+}
+
+#[mosaik::group_state]
+impl Wallet {
+    #[key(coins)]
+    pub fn key_of_another_type(&mut self, coins: u64) {
+        self.coins += coins;
+    }
+
+    #[key(player)]
+    pub fn calls_a_handler(&mut self, player: String) {
+        self.credit(player);
+    }
+
+    #[mail(player)]
+    fn credit(&mut self, player: String) {
+        self.coins += player.len() as u64;
+    }
+
+    pub fn reset(&mut self) {
+        self.coins = 0;
+    }
+}
+
+fn command_without_a_key(network: &Network) {
+    network.sharded_client::<Wallet>().reset();
+}
+
+fn as_one_group(network: &Network) {
+    let _ = network.reader::<Wallet>();
+}
+
+fn main() {}

@@ -1,0 +1,35 @@
+#[mosaik::group_state("a", quorum = elastic, storage = "memory", shards = 4, key = u32)]
+struct Elastic;
+
+#[mosaik::group_state("b", quorum = 3, shards = 4, key = u32, zone = "billing", clients = Staff, max_voters = 5)]
+struct Guarded;
+
+#[mosaik::group_state("c", quorum = 3, shards = 4)]
+struct NoKey;
+
+#[mosaik::group_state("d", quorum = 3, shards = 4, key = u32)]
+struct Generic<T>(T);
+
+struct Wallet;
+
+#[mosaik::group_state]
+impl Wallet {
+    #[key(player)]
+    pub fn other_parameter(&mut self, account: u32) {}
+
+    #[key]
+    pub fn no_parameter(&mut self, account: u32) {}
+
+    #[key(account)]
+    fn private(&mut self, account: u32) {}
+
+    #[mail(account)]
+    fn returns_a_value(&mut self, account: u32) -> bool {
+        true
+    }
+
+    #[mail(account)]
+    pub fn public(&mut self, account: u32) {}
+}
+
+fn main() {}
