@@ -8,6 +8,7 @@ mod results;
 mod roles;
 mod running;
 mod services;
+mod shards;
 mod storage;
 mod tickets;
 mod upgrading;

@@ -248,6 +248,39 @@ pub enum Subcommand {
     /// until you stop the old members. If their log is shorter, the restored copy wins. In an
     /// elastic group one copy always replaces the other, so the restored state can be lost.
     Restore(BackupArgs),
+    /// Found a sharded service on its first hosts
+    ///
+    /// Start the hosts with empty data directories. The command waits for them for --wait, and
+    /// places the shards on all that respond. It refuses if one of them knows a founding. Later
+    /// hosts need no command.
+    ///
+    /// If it times out after the hosts have begun, repeat it. If a host has restarted meanwhile,
+    /// empty all data directories first.
+    Found {
+        /// The name in the service's attribute
+        service: String,
+        /// Number of hosts to wait for; at least the quorum
+        #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
+        hosts: u16,
+        #[command(flatten)]
+        keys: KeyArgs,
+    },
+    /// Move all shards away from a host, so that it may stop for good; asks first
+    ///
+    /// The command returns when no group moves any more. The moves go on if it is interrupted, and
+    /// it may be repeated. A host that has died is replaced at once, instead of after five minutes.
+    /// It refuses to leave fewer running hosts than the quorum.
+    Retire {
+        /// The name in the service's attribute
+        service: String,
+        /// The first digits of its id, or its label `name`
+        host: String,
+        /// Time to wait for the moves
+        #[arg(long, default_value = "1h", value_parser = span, value_name = "TIME")]
+        within: Duration,
+        #[command(flatten)]
+        keys: KeyArgs,
+    },
     /// Remove a node from all its groups; asks first
     ///
     /// Stop the node first, since a running node joins again. If the other members have restarted

@@ -4,9 +4,9 @@ use std::env;
 
 use anyhow::{anyhow, bail};
 use mosaik::{
-    UniqueId,
-    inspect::{GroupOverview, InspectError, InspectRefusal, Overview},
-    private::command::group_id,
+    GroupKey, UniqueId,
+    inspect::{GroupOverview, InspectError, InspectRefusal, Overview, Survey},
+    private::command::{group_id, service_id},
 };
 
 use crate::{args::KeyArgs, files, observer::Observer, output::Output, select};
@@ -61,6 +61,18 @@ impl GroupKeys {
                 _ => Err(error),
             }
         })
+    }
+
+    /// Returns the key of the reported hosts of a service. If none has reported yet, it is the first that is given.
+    pub fn of_service(&self, survey: &Survey, name: &str) -> anyhow::Result<GroupKey> {
+        let hosts = survey.reports().flat_map(|(_, report)| &report.hosts);
+        let ids = Vec::from_iter(hosts.filter(|host| host.name == name).map(|host| host.id));
+
+        let mut keys = self.from_files.iter().chain(&self.from_variable).chain([&self.of_node]);
+        match keys.find(|key| ids.is_empty() || ids.contains(&service_id(**key, name))) {
+            Some(key) => Ok(GroupKey::new(*key)),
+            None => bail!("{name} needs the key of its hosts: use --key-file or MOSAIK_GROUP_KEY"),
+        }
     }
 
     /// Returns the keys that a group may have.

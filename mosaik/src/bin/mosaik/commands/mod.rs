@@ -12,6 +12,7 @@ mod members;
 mod outbox;
 mod peers;
 pub mod policy;
+mod shards;
 mod status;
 mod streams;
 mod tap;
@@ -68,6 +69,12 @@ pub async fn run(
             backup::backup(observer, &args, local, is_final, out).await
         }
         Subcommand::Restore(args) => backup::restore(observer, &args, out).await,
+        Subcommand::Found { service, hosts, keys } => {
+            shards::found(observer, &service, hosts.into(), &keys, out).await
+        }
+        Subcommand::Retire { service, host, within, keys } => {
+            shards::retire(observer, &service, &host, within, &keys, out).await
+        }
         Subcommand::Remove { peer, keys } => members::remove(observer, &peer, &keys, out).await,
         Subcommand::Call { function, arguments, once, keys } => {
             call::run(observer, &function, &arguments, once, &keys, out).await

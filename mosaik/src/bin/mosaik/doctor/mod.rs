@@ -9,6 +9,7 @@ mod results;
 mod roles;
 mod services;
 mod settings;
+mod shards;
 mod size;
 mod time;
 mod types;

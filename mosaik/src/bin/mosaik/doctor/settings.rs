@@ -66,6 +66,7 @@ pub fn health(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     // `status` shows only the first findings, and a refusal is the cause of those about groups.
     super::attestation::check(observer, survey)
         .into_iter()
+        .chain(super::shards::check(observer, survey))
         .chain(checks.groups())
         .chain(super::roles::check(&checks.overview.roles))
         .chain(super::pipelines::check(observer, &checks.overview.pipelines))
