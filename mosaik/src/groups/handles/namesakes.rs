@@ -40,7 +40,6 @@ async fn store_name(core: &MemberState, store: &DiskStore) {
 
     let name = &config.title.name;
     let types = store.store_types(&config.id, (config.format(), config.types()));
-    // One after the other, since both are written through the same temporary file.
     if let Err(error) = store.store_name(&config.id, name).await.and(types.await) {
         tracing::warn!(%error, "the name of {name} cannot be stored");
     }

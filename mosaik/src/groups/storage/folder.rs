@@ -13,7 +13,7 @@ use super::shared_file::SharedFiles;
 use crate::{
     groups::types::{encryption::Encryption, error::storage::StorageError},
     id::GroupId,
-    system::disk::Disk,
+    system::disk::{Disk, TEMPORARY},
 };
 
 /// The name of the store's folder in the data directory.
@@ -78,7 +78,10 @@ impl StoreFolder {
 
     /// Writes a file atomically.
     pub(super) async fn replace(&self, path: &Path, bytes: &[u8]) -> Result<(), StorageError> {
-        self.disk.replace(path, bytes, || Ok(())).await.map_err(StorageError::io(path))
+        // The files of one group are written at the same time, so each has a temporary file of its own.
+        let aside = self.file(number_of(&GroupId::hash(name_of(path))), TEMPORARY);
+        let replaced = self.disk.replace_through(path, &aside, bytes, || Ok(())).await;
+        replaced.map_err(StorageError::io(path))
     }
 
     /// Like [`Self::replace`], with a hash after the bytes. With a key, they are encrypted instead.

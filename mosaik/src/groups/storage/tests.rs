@@ -383,3 +383,21 @@ async fn scrub_deletes_only_the_snapshots_that_no_change_can_name() {
     store.scrub(group, 2).await.unwrap();
     assert_eq!((snapshot.exists(), backup.exists()), (false, true));
 }
+
+#[tokio::test]
+async fn files_of_one_group_are_written_at_the_same_time() {
+    let directory = tempdir().unwrap();
+    let store = open_store(directory.path()).await;
+    let group = GroupId::zero();
+    let _log = store.start(group, Some(new_member())).await.unwrap();
+
+    for round in 0..20 {
+        let (name, notes) = (format!("name {round}"), Bytes::from(format!("notes {round}")));
+        let (named, noted) = tokio::join!(
+            store.store_name(&group, &name),
+            store.store_membership(&group, notes.clone())
+        );
+        named.and(noted).unwrap();
+        assert_eq!(store.membership_of(&group).unwrap(), notes);
+    }
+}

@@ -169,18 +169,28 @@ impl Disk {
         bytes: &[u8],
         before_rename: impl FnOnce() -> io::Result<()>,
     ) -> io::Result<()> {
-        let aside = path.with_extension(TEMPORARY);
+        self.replace_through(path, &path.with_extension(TEMPORARY), bytes, before_rename).await
+    }
+
+    /// Like [`Self::replace`], with the temporary file `aside`.
+    pub(crate) async fn replace_through(
+        &self,
+        path: &Path,
+        aside: &Path,
+        bytes: &[u8],
+        before_rename: impl FnOnce() -> io::Result<()>,
+    ) -> io::Result<()> {
         // A leftover may have another owner or mode. If it cannot be removed, the write fails too.
-        let _ = self.remove(&aside);
+        let _ = self.remove(aside);
 
         let written = async {
-            FileWriter::create(self, &aside)?.append(bytes, true).await?;
+            FileWriter::create(self, aside)?.append(bytes, true).await?;
             before_rename()?;
-            self.rename(&aside, path)
+            self.rename(aside, path)
         };
         if let Err(error) = written.await {
             // Frees the space: the disk may be full.
-            let _ = self.remove(&aside);
+            let _ = self.remove(aside);
             return Err(error);
         }
 
