@@ -19,6 +19,8 @@ use tracing::{
 };
 
 const TARGET: &str = "openraft";
+/// Logs an error for each membership change that meets a change of leader. The caller gets that error too.
+const MANAGEMENT: &str = "openraft::raft::api::management";
 
 /// One for the process, since each new subscriber makes `tracing` visit all call sites.
 static FILTER: LazyLock<Dispatch> = LazyLock::new(|| Dispatch::new(OpenraftFilter));
@@ -66,7 +68,7 @@ macro_rules! is_wanted {
 }
 
 fn is_needed() -> bool {
-    is_wanted!(Level::WARN) && !is_wanted!(Level::DEBUG)
+    is_wanted!(Level::ERROR) && !is_wanted!(Level::DEBUG)
 }
 
 /// Puts the previous value of [`PROGRAM`] back, also after a panic.
@@ -93,7 +95,8 @@ impl Subscriber for OpenraftFilter {
     }
 
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        let is_dropped = *metadata.level() != Level::ERROR && metadata.target().starts_with(TARGET);
+        let is_fault = *metadata.level() == Level::ERROR && metadata.target() != MANAGEMENT;
+        let is_dropped = !is_fault && metadata.target().starts_with(TARGET);
         !is_dropped
             && !metadata.is_span()
             && PROGRAM.with_borrow(|program| {
