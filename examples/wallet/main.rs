@@ -6,7 +6,7 @@
 //! curl localhost:8300/accounts/bob
 //! curl 'localhost:8300/accounts?after=ann'
 //! curl localhost:8300/top
-//! curl localhost:8300/audit
+//! curl localhost:8300/audit    # the coins that were issued, and those in accounts; the rest is in the mail
 //! ```
 //!
 //! A further host takes its share. Give it the network that the cluster prints:
@@ -95,8 +95,8 @@ struct Deposit {
     coins: u32,
 }
 
-async fn deposit(wallet: Client, key: IdempotencyKey, Json(it): Json<Deposit>) -> Response<u64> {
-    Ok(Json(wallet.once(key.scoped(&it.player)).deposit(it.player, it.coins).await?))
+async fn deposit(wallet: Client, key: IdempotencyKey, Json(body): Json<Deposit>) -> Response<u64> {
+    Ok(Json(wallet.once(key.scoped(&body.player)).deposit(body.player, body.coins).await?))
 }
 
 #[mosaik::data]
@@ -106,8 +106,12 @@ struct Transfer {
     coins: u64,
 }
 
-async fn transfer(wallet: Client, key: IdempotencyKey, Json(it): Json<Transfer>) -> Response<u64> {
-    let left = wallet.once(key.scoped(&it.from)).transfer(it.from, it.to, it.coins).await?;
+async fn transfer(
+    wallet: Client,
+    key: IdempotencyKey,
+    Json(body): Json<Transfer>,
+) -> Response<u64> {
+    let left = wallet.once(key.scoped(&body.from)).transfer(body.from, body.to, body.coins).await?;
     left.map(Json).map_err(|refused| match refused {
         Refused::TooFewCoins => Problem::new(StatusCode::CONFLICT, "There are too few coins."),
         // The key keeps this response too.

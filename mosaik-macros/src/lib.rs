@@ -117,6 +117,7 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `upgrade = "by-hand"` | the switch to newer, compatible types waits for `Group::upgrade` or `mosaik groups upgrade`; with `"automatic"` only until all members have them. Default: the node's setting |
 /// | `ready = false` | the node's readiness does not depend on this group |
 /// | `shards = 32, key = Player` | splits the state by a key of that type into this many groups on disk; open it with `Network::host` and `Network::sharded_client` |
+/// | `retain = keep_own_accounts` | with `shards`: a `fn(&mut Self, &Split<Self>)` that drops the keys of other shards, when a restore splits a backup |
 /// | `serde = false` | adds no derives: for hand-written impls |
 /// | `crate = ::path` | where a renamed mosaik is found; on both halves |
 ///

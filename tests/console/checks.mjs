@@ -207,6 +207,30 @@ export const checks = {
 		await close();
 	},
 
+	async "a service shows which host holds and leads each shard, and its moves"({ browser, fixture }) {
+		const [ada, ben, cleo, dead] = ["a1", "b2", "c3", "d4"].map((digits) => digits.repeat(32));
+		const member = (peer, role, status = "online") => ({ peer, role, status, lag: 0 });
+		const members = [member(ada, "leader"), member(ben, "voter"), member(dead, "voter", "unreachable")];
+		const shard = { ...GROUP, name: "wallet/0", status: "online", sharded_service: "cd".repeat(32), members };
+		const host = (peer, held, planned) => ({
+			...{ peer, held, planned, led: [], founding: { Ok: "1" }, refusal: null, stuck_mail: [], paused: null },
+		});
+		const hosts = [host(ada, [0], [0]), host(ben, [0], []), { ...host(cleo, [], [0]), stuck_mail: [MARKUP_NAME] }];
+		const sharded = [{ id: shard.sharded_service, name: "wallet", shards: [shard.id, null], online: 1, moving: 1, hosts }];
+
+		const { page, close } = await openWith(browser, fixture, { sharded, groups: [shard] });
+		await page.locator('#tabs a[href="#groups"] small', { hasText: "0" }).waitFor();
+		await show(page, "shards");
+		await page.locator(".sharded h2", { hasText: "1 of 2 shards online1 moving" }).waitFor();
+		const states = await page.locator(".squares > :first-child").evaluateAll((all) => all.map((it) => it.className));
+		assert.deepEqual(states, ["shard leads", "shard leaves", "shard arrives", "shard lost"]);
+		await page.locator(".sharded .problem", { hasText: MARKUP_NAME }).waitFor();
+		await assertNoMarkup(page);
+		await page.locator(".squares .leads").click();
+		await page.locator("#panel h2", { hasText: "wallet/0" }).waitFor();
+		await close();
+	},
+
 	async "a connection that stays silent is shown as lost"({ browser, fixture }) {
 		const { page, close } = await openConsole(browser, fixture.url, DESKTOP);
 		await page.clock.install();

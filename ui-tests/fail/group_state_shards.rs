@@ -10,6 +10,15 @@ struct NoKey;
 #[mosaik::group_state("d", quorum = 3, shards = 4, key = u32)]
 struct Generic<T>(T);
 
+#[mosaik::group_state("e", quorum = 3, retain = keep_own)]
+#[derive(Clone)]
+struct NoShards;
+
+#[mosaik::group_state]
+impl NoShards {}
+
+#[mosaik::group_state("f", quorum = 3)]
+#[derive(Clone)]
 struct Wallet;
 
 #[mosaik::group_state]

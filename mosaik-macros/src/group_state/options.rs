@@ -31,6 +31,7 @@ const ON_UPGRADE: &str = "on_upgrade = fill_new_fields";
 pub(crate) const UPGRADE: &str = "upgrade = \"by-hand\"";
 const SHARDS: &str = "shards = 32";
 const KEY: &str = "key = Player";
+const RETAIN: &str = "retain = keep_own_accounts";
 const TWO_WAYS: &str = "say who must agree, in one of two ways:\n\
     - `quorum = 3`: three members found the group, and a majority decides ever after; below it, \
     the group stops\n\
@@ -64,6 +65,7 @@ const SPEC: Spec = Spec {
         Key::expr("ready", READY),
         Key::expr("shards", SHARDS),
         Key::ty("key", KEY),
+        Key::expr("retain", RETAIN),
         Key::expr("serde", "serde = false"),
         Key::CRATE,
     ],
@@ -93,10 +95,11 @@ pub(super) struct Settings {
     pub(super) sharding: Option<Sharding>,
 }
 
-/// The options `shards` and `key`.
+/// The options `shards`, `key` and `retain`.
 pub(super) struct Sharding {
     pub(super) shards: Expr,
     pub(super) key: Type,
+    pub(super) retain: Option<Expr>,
 }
 
 pub(crate) enum Quorum {
@@ -188,11 +191,23 @@ fn sharding(options: &Options, errors: &mut Errors) -> Option<Sharding> {
         (None, Some(key)) if options.lacks("shards") => {
             errors.at(key, format!("`key` is the type that chooses a shard: add `{SHARDS}`"));
         }
+        (None, None) if let Some(retain) = options.key("retain") => {
+            errors
+                .at(retain, format!("`retain` splits a backup into shards: add `{SHARDS}, {KEY}`"));
+        }
         _ => {}
     }
 
+    let retain = options.expr("retain").cloned();
+    if let Some(retain) = retain.as_ref().filter(|expr| literal(expr).is_some()) {
+        errors.at(
+            retain,
+            format!("`retain` names a function that drops other shards' keys: `{RETAIN}`"),
+        );
+    }
+
     let shards = values::count(options.expr("shards")?, "shards", SHARDS, errors)?.clone();
-    Some(Sharding { shards, key: options.ty("key")?.clone() })
+    Some(Sharding { shards, key: options.ty("key")?.clone(), retain })
 }
 
 fn refuse_with_shards(options: &Options, settings: &Settings, errors: &mut Errors) {
@@ -212,7 +227,6 @@ fn refuse_with_shards(options: &Options, settings: &Settings, errors: &mut Error
         ("expected_founders", "`mosaik found` founds the shards"),
         ("zone", "shards cannot be in a trust zone"),
         ("clients", "the clients of shards need the key"),
-        ("migrate", "shards would migrate at different times, while mail crosses between them"),
     ];
     for (name, reason) in reasons {
         if let Some(key) = options.key(name) {

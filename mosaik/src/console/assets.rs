@@ -20,6 +20,7 @@ static FILES: &[(&str, &str)] = &files! {
     "lists.js"
     "main.js"
     "route.js"
+    "shards.js"
     "store.js"
     "theme.js"
     "tiles.js"

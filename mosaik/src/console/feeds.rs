@@ -22,7 +22,7 @@ use tokio::{
 
 use super::{
     taps::{MAX_PRODUCERS, ProducerTaps},
-    worker::{NetworkView, NetworkViews, UPDATE_INTERVAL},
+    worker::{NetworkView, NetworkViews, Sections, UPDATE_INTERVAL},
 };
 use crate::{
     id::{GroupId, PeerId, StreamId},
@@ -100,7 +100,7 @@ impl ConsoleFeeds {
         let mut views = self.views.subscribe();
         feed(move |mut page| async move {
             page.send(node).await?;
-            let mut shown = <[Bytes; 7]>::default();
+            let mut shown = Sections::default();
             let mut logged = None;
 
             loop {

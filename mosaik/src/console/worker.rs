@@ -36,12 +36,14 @@ const AFTER_FAILURE: Duration = Duration::from_secs(5);
 /// more than [`REQUESTS_PER_UPDATE`].
 const IDLE_PEER: Duration = Duration::from_secs(60);
 
+/// Each part of the overview as a server-sent event.
+pub(super) type Sections = [Bytes; 8];
+
 /// The network at one update.
 #[derive(Debug)]
 pub(super) struct NetworkView {
     pub(super) overview: Overview,
-    /// Each part of the overview as a server-sent event.
-    pub(super) sections: [Bytes; 7],
+    pub(super) sections: Sections,
     pub(super) log: EventLog,
 }
 
@@ -172,6 +174,7 @@ impl Worker {
             event("flows", &overview.flows),
             event("streams", &overview.streams),
             event("groups", &overview.groups),
+            event("sharded", &overview.sharded),
             event("pipelines", &overview.pipelines),
             event("functions", &overview.functions),
         ];

@@ -115,7 +115,7 @@ pub(crate) use self::{
         state::{MemberState, Operation},
     },
     replica::{
-        config::{GroupProfile, Title},
+        config::{AwaitedBackup, BackupFilter, GroupProfile, Title},
         encoding::{reply::Reply, response::MachineResponse, run::CallsReader},
         format::{description::MachineFormat, earlier::EarlierVersion},
         machine::{

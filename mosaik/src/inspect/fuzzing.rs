@@ -86,6 +86,11 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         roles: vec![super::RoleReport { name: "api".into(), wanted: 2, is_own: true }],
         clients: [(id, super::ClientReport { calls: 1, items: 2 })].into(),
         hosts: vec![crate::shards::HostReport {
+            has_rotated_keys: false,
+            shards: 4,
+            groups: vec!["wallet/1".into()],
+            planned: Some(vec![1]),
+            refusal: None,
             name: "wallet".into(),
             id,
             founding: Ok("0123456789".into()),

@@ -339,8 +339,14 @@ impl NodeReport {
             self.producers.iter().map(|producer| producer.subscriptions.len()).sum();
         let unready = self.health.as_ref().map_or(0, |health| health.unready.len());
         let stages: usize = self.pipelines.iter().map(|pipeline| pipeline.stages.len()).sum();
-        let shard_numbers: usize =
-            self.hosts.iter().map(|host| host.held.len() + host.led.len()).sum();
+        let shard_numbers: usize = self
+            .hosts
+            .iter()
+            .map(|host| {
+                host.held.len() + host.led.len() + host.planned.as_ref().map_or(0, Vec::len)
+            })
+            .sum();
+        let shard_groups: usize = self.hosts.iter().map(|host| size_of_val(&host.groups[..])).sum();
         let records: usize =
             self.rotations.iter().map(|rotation| 1 + rotation.outdated.len()).sum();
 
@@ -368,6 +374,7 @@ impl NodeReport {
             + size_of_val(&self.roles[..])
             + size_of_val(&self.hosts[..])
             + shard_numbers * size_of::<u32>()
+            + shard_groups
             + stages * size_of::<StageReport>()
     }
 

@@ -87,7 +87,8 @@ impl<M: ShardedStruct> ShardRouter<M> {
             return client.get();
         }
 
-        let builder = self.service.builder(self.service.founding()?, shard).with_readiness(false);
+        let builder = self.service.builder(self.service.founding()?, shard, None);
+        let builder = builder.with_readiness(false);
         Some(client.get_or_init(|| builder.connect(M::ID, M::VERSION, None, None)))
     }
 

@@ -8,12 +8,16 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::future::join_all;
-use tokio::time::Instant;
+use futures::{
+    FutureExt, StreamExt,
+    future::{BoxFuture, join_all},
+    stream::FuturesUnordered,
+};
+use tokio::time::{Instant, sleep};
 
 use super::{
     plan::{BalancePause, HostSurvey, ShardPlan},
-    protocol::{HostPhase, HostRequest, HostStatus, Retirement},
+    protocol::{HostCaller, HostPhase, HostRequest, HostStatus, Retirement},
     service::Service,
 };
 use crate::{
@@ -21,6 +25,7 @@ use crate::{
         ApplyContext, Group, StateMachine,
         handles::{group::CommandSender, link::CommandMode},
         member::typed::TypedMember,
+        replica::format::{Format, FormatId},
         services::timers::{Schedule, run_on_leader},
     },
     id::{Digest, PeerId, UniqueId},
@@ -107,25 +112,39 @@ impl DirectoryView {
 }
 
 /// Places the service's groups whenever this member leads.
-pub(super) fn start(group: &Group<Directory>, service: Arc<Service>, view: SharedDirectoryView) {
+pub(super) fn start(
+    group: &Group<Directory>,
+    service: Arc<Service>,
+    types: Arc<Format>,
+    view: SharedDirectoryView,
+) {
     let member = group.shared().clone();
     run_on_leader(group.core(), "shards.directory", move || DirectoryLeader {
         member: member.clone(),
         service: service.clone(),
+        types: (types.id(), types.encode()),
         view: view.clone(),
         responded_at: BTreeMap::new(),
         plans: BTreeMap::new(),
+        silent: BTreeSet::new(),
+        probes: FuturesUnordered::new(),
     });
 }
 
 struct DirectoryLeader {
     member: Arc<TypedMember<Directory>>,
     service: Arc<Service>,
+    /// The format of this host's program, and its encoding.
+    types: (FormatId, Bytes),
     view: SharedDirectoryView,
     /// A new leader counts each silence from its own start, so it never replaces a host too early.
     responded_at: BTreeMap<PeerId, Instant>,
     /// The hash of each host's plan.
     plans: BTreeMap<PeerId, Digest>,
+    /// The hosts for which no round waits. Dead ones stay in the catalog for minutes.
+    silent: BTreeSet<PeerId>,
+    /// Yields each of those once it responds, or has left the catalog.
+    probes: FuturesUnordered<BoxFuture<'static, PeerId>>,
 }
 
 impl DirectoryLeader {
@@ -185,13 +204,21 @@ impl DirectoryLeader {
         encoded: &Bytes,
     ) -> BTreeMap<PeerId, HostStatus> {
         let hosts = &self.service.hosts;
-        let calls = hosts.pool.peers().into_iter().map(|host| {
+        let asked = Vec::from_iter(
+            hosts.pool.peers().into_iter().filter(|host| !self.silent.contains(host)),
+        );
+        let calls = asked.iter().map(|&host| {
             let plan = (self.plans.get(&host) != Some(&hash)).then(|| encoded.clone());
             let request = HostRequest::Sync { founding, hash, plan };
             async move { Some((host, hosts.status_after(host, &request).await.ok()?)) }
         });
 
         let mut statuses = BTreeMap::from_iter(join_all(calls).await.into_iter().flatten());
+        for host in asked.into_iter().filter(|host| !statuses.contains_key(host)) {
+            self.silent.insert(host);
+            self.probes.push(probe(hosts.clone(), host).boxed());
+        }
+
         statuses.retain(|_, status| status.phase == HostPhase::Founded(founding));
         self.plans =
             statuses.iter().filter_map(|(host, status)| Some((*host, status.plan?))).collect();
@@ -214,10 +241,18 @@ impl DirectoryLeader {
         let is_retired =
             |id: &PeerId| plan.hosts.iter().any(|host| host.id == *id && host.is_retired);
         let serving = statuses.iter().filter(|(host, _)| !is_retired(host));
+
+        // Each of them holds the plan's types, or it would be broken. So types that all have are no older.
+        let (own, encoded) = &self.types;
+        let types = || serving.clone().map(|(_, status)| status.types);
+        let is_wanted =
+            types().all(|types| !types.is_by_hand) || types().any(|types| types.are_in_use);
+        let is_switch_due = is_wanted && types().all(|types| types.id == *own);
         HostSurvey {
             responding: statuses.iter().map(|(host, status)| (*host, status.domain)).collect(),
             lost: lost.map(|(host, _)| *host).collect(),
             retiring: BTreeSet::new(),
+            types: is_switch_due.then(|| encoded.clone()),
             builds_differ: BTreeSet::from_iter(serving.map(|(_, status)| status.build)).len() > 1,
         }
     }
@@ -232,6 +267,10 @@ impl DirectoryLeader {
                 "{name} replaces its host {}, which has been silent or broken for {silence} s; add a host in its place",
                 host.fmt_short()
             );
+        }
+
+        if !plan.types.is_empty() && plan.types != next.types {
+            tracing::info!("{name} switches to the types that all its hosts have");
         }
 
         let added = |((_, before), (_, after)): ((u32, Vec<PeerId>), (u32, Vec<PeerId>))| {
@@ -251,7 +290,20 @@ impl Schedule for DirectoryLeader {
     }
 
     async fn changed(&mut self) {
-        std::future::pending().await
+        match self.probes.next().await {
+            Some(host) => _ = self.silent.remove(&host),
+            None => std::future::pending().await,
+        }
+    }
+}
+
+async fn probe(hosts: Arc<HostCaller>, host: PeerId) -> PeerId {
+    loop {
+        sleep(ROUND_PAUSE).await;
+        let is_listed = hosts.pool.peers().contains(&host);
+        if !is_listed || hosts.call(host, &HostRequest::Status).await.is_ok() {
+            return host;
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::functions::ErrorText;
 
-/// An error from founding a service, retiring a host, or choosing a shard.
+/// An error from founding, saving or restoring a service, retiring a host, or choosing a shard.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -15,6 +15,9 @@ pub enum Error {
     /// The time has passed. The text says what the request was waiting for.
     #[error("{0}")]
     Timeout(String),
+    /// A backup or a restore has broken off, for the reason in the text. It may be repeated.
+    #[error("{0}")]
+    Interrupted(String),
     /// The number is not that of a shard.
     #[error("there is no shard {shard}; the service has {shards}, counted from 0")]
     NoSuchShard {

@@ -7,10 +7,12 @@ use super::{
     host::StoredFounding,
     plan::{HostSurvey, ShardPlan},
     protocol::{
-        HostPhase, HostRequest, HostResponse, HostStatus, ProvedRequest, Retirement, ServiceSize,
+        HostPhase, HostRequest, HostResponse, HostStatus, HostTypes, MailRequest, MailStatus,
+        ProvedRequest, Retirement, ServiceSize,
     },
 };
 use crate::{
+    groups::replica::format::DeclaredFormats,
     id::{PeerId, UniqueId},
     schema::{self, fuzzing::encoded},
     test_hooks::decoder::Decoder,
@@ -34,6 +36,14 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         plan: Some(id),
         settled: vec![0, 4],
         is_broken: false,
+        types: HostTypes {
+            id: DeclaredFormats::unknown().own.id(),
+            is_by_hand: false,
+            are_in_use: true,
+        },
+        needs_backup: false,
+        splits: true,
+        unrestored: vec![1],
     };
     let retirement = Retirement::UnderWay { is_host: true, moving: vec!["wallet/1".into()] };
 
@@ -48,9 +58,11 @@ pub(crate) fn decoders() -> Vec<Decoder> {
             .sample(encoded(&([7_u8; 32], Some([8_u8; 32]), Bytes::from_static(&[0])))),
         Decoder::new("shards/request", |bytes| decode_message::<HostRequest>(bytes).is_ok())
             .sample(encoded(&HostRequest::Sync { founding: id, hash: id, plan: Some(plan) }))
+            .sample(encoded(&HostRequest::Mail { founding: id, request: MailRequest::Hold }))
             .sample(encoded(&HostRequest::Lead { founding: id, group: 3 })),
         Decoder::new("shards/response", |bytes| decode_message::<HostResponse>(bytes).is_ok())
-            .sample(encoded(&HostResponse::Status(status)))
+            .sample(encoded(&HostResponse::Status(status.into())))
+            .sample(encoded(&HostResponse::Mail(vec![(2, MailStatus::default())])))
             .sample(encoded(&HostResponse::Retiring(retirement))),
         Decoder::new("shards/founding", |bytes| {
             schema::decode_prefix::<StoredFounding>(bytes).is_ok()

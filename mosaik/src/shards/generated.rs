@@ -2,8 +2,9 @@
 
 pub use super::{
     client::{ShardedClient, command, outbox, query, query_all},
-    mail::{Mail, MailItems, MailNumber, Mailbox, Mailer},
+    mail::{Mail, MailItems, MailUpkeep, Mailbox, Mailer},
     outbox::ShardedOutbox,
+    split::Split,
     state::{KeyOf, MAX_SHARDS, MailMethods, ShardedMethods, ShardedStruct},
 };
 use super::{
@@ -27,6 +28,11 @@ pub trait CalledByMail {}
 /// Returns the shard that a call goes to.
 pub fn shard<M: ShardedStruct, K: KeyOf<M>>(key: &K) -> Result<u32, EncodeError> {
     shard_of(key, M::SHARDS)
+}
+
+/// Like [`shard`], without a second error for a key of another type.
+pub fn route<M: ShardedStruct>(key: &impl serde::Serialize) -> Option<u32> {
+    shard_of(key, M::SHARDS).ok()
 }
 
 /// Returns the shard that a mail goes to.
@@ -54,10 +60,9 @@ pub fn deliver<M: ShardedStruct>(
     }
 }
 
-/// Drops the mail that its receivers have applied.
-pub fn acknowledge<M: ShardedStruct>(state: &mut M, delivered: Vec<(u32, MailNumber)>) {
-    let Some(mail) = state.__mail_mut() else { return };
-    for (receiver, until) in delivered {
-        mail.mailbox_mut().acknowledge(receiver, until);
+/// Applies a leader's command about the shard's own mail.
+pub fn upkeep<M: ShardedStruct>(state: &mut M, upkeep: MailUpkeep, ctx: &ApplyContext) {
+    if let Some(mail) = state.__mail_mut() {
+        mail.mailbox_mut().apply(upkeep, ctx.index());
     }
 }

@@ -4,7 +4,7 @@ use std::ops::{Deref, DerefMut};
 
 use super::{
     Sharded, generated,
-    mail::{BATCH_ITEMS, MailNumber, receiver_of},
+    mail::{BATCH_ITEMS, MailNumber, MailUpkeep, receiver_of},
 };
 use crate::groups::ApplyContext;
 
@@ -53,7 +53,11 @@ impl<M: Sharded> LocalShards<M> {
                 let delivered = Vec::from_iter(items.last().map(|(last, _)| (receiver, *last)));
 
                 generated::deliver(&mut self.0[receiver as usize], sender, items, &ctx);
-                generated::acknowledge(&mut self.0[sender as usize], delivered);
+                generated::upkeep(
+                    &mut self.0[sender as usize],
+                    MailUpkeep::Acknowledge(delivered),
+                    &ctx,
+                );
                 has_delivered = true;
             }
         }

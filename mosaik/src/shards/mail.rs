@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::state::{MailOf, ShardedMethods, ShardedStruct, shard_of};
 use crate::{
-    groups::{MAX_COMMAND_BYTES, StateMachineMessage},
+    groups::{Index, MAX_COMMAND_BYTES, StateMachineMessage},
     schema,
 };
 
@@ -102,8 +102,7 @@ impl<M: ShardedMethods> Eq for Mail<M> {}
 
 impl<M: ShardedMethods> fmt::Debug for Mail<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let waiting: usize = self.mailbox().waiting.values().map(Vector::len).sum();
-        write!(f, "Mail({waiting} waiting)")
+        write!(f, "Mail({} waiting)", self.mailbox().waiting())
     }
 }
 
@@ -145,15 +144,39 @@ pub struct MailNumber {
 /// Consecutive mails of one pair of shards.
 pub type MailItems<T> = Vec<(MailNumber, T)>;
 
+/// A command of a shard's leader about the shard's own mail.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum MailUpkeep {
+    /// Drops the mail up to a number for each receiver.
+    Acknowledge(Vec<(u32, MailNumber)>),
+    /// Begins a hold, or renews it.
+    Hold,
+    /// Ends the hold.
+    Release,
+}
+
+/// While a shard has this, it passes on no new mail, and drops none. So backups of all shards that are made
+/// during their holds fit together: mail that a receiver's backup has applied is from before the sender's hold,
+/// and so its cause is in the sender's backup. Mail that it lacks was not dropped there.
+///
+/// Only a command ends a hold, so an unchanged `since` proves that it has lasted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct MailHold {
+    /// The time and the index of the command that has begun it.
+    pub(super) since: MailNumber,
+    renewals: u64,
+}
+
 /// The content of a [`Mail`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(bound(serialize = "T: Serialize", deserialize = "T: Deserialize<'de>"))]
 pub struct Mailbox<T: Clone> {
     /// The mail for each receiver, oldest first. No list is empty.
     waiting: OrdMap<u32, Vector<(MailNumber, T)>>,
-    last_sent: MailNumber,
+    pub(super) last_sent: MailNumber,
     /// The last number that was applied here, for each sender.
     received: OrdMap<u32, MailNumber>,
+    pub(super) hold: Option<MailHold>,
     /// The time of the command that is being applied; otherwise 0.
     #[serde(skip)]
     pub(super) now_us: u64,
@@ -165,6 +188,7 @@ impl<T: Clone> Default for Mailbox<T> {
             waiting: OrdMap::new(),
             last_sent: MailNumber::default(),
             received: OrdMap::new(),
+            hold: None,
             now_us: 0,
         }
     }
@@ -197,6 +221,28 @@ impl<T: StateMachineMessage> Mailbox<T> {
         self.waiting.entry(receiver).or_default().push_back((self.last_sent, item));
     }
 
+    pub(super) fn waiting(&self) -> usize {
+        self.waiting.values().map(Vector::len).sum()
+    }
+
+    pub(super) fn apply(&mut self, upkeep: MailUpkeep, index: Index) {
+        match (upkeep, &mut self.hold) {
+            (MailUpkeep::Acknowledge(delivered), None) => {
+                for (receiver, until) in delivered {
+                    self.acknowledge(receiver, until);
+                }
+            }
+            // The receiver may have applied that mail after its backup.
+            (MailUpkeep::Acknowledge(_), Some(_)) => {}
+            (MailUpkeep::Hold, Some(hold)) => hold.renewals += 1,
+            (MailUpkeep::Hold, None) => {
+                let since = MailNumber { time_us: self.now_us, sequence: index.0 };
+                self.hold = Some(MailHold { since, renewals: 0 });
+            }
+            (MailUpkeep::Release, _) => self.hold = None,
+        }
+    }
+
     /// Returns each receiver for which mail waits, with the numbers of its oldest and its newest mail.
     pub(super) fn receivers(&self) -> impl Iterator<Item = (u32, MailNumber, MailNumber)> {
         let ends = |(receiver, items): (&u32, &Vector<(MailNumber, T)>)| {
@@ -220,7 +266,7 @@ impl<T: StateMachineMessage> Mailbox<T> {
     }
 
     /// Drops a receiver's mail up to a number.
-    pub(super) fn acknowledge(&mut self, receiver: u32, until: MailNumber) {
+    fn acknowledge(&mut self, receiver: u32, until: MailNumber) {
         let Some(items) = self.waiting.get_mut(&receiver) else { return };
         *items = items.skip(count_until(items, until));
         if items.is_empty() {
@@ -308,6 +354,24 @@ mod tests {
         recovered.send(0, 'c');
         recovered.acknowledge(0, lost.last_sent);
         assert_eq!(values(receiver.receive(0, recovered.batch(0, START, 10))), ['c']);
+    }
+
+    #[test]
+    fn hold_keeps_delivered_mail_and_shows_a_break() {
+        let mut sender = Mailbox::default();
+        sender.send(0, 'a');
+        let delivered = MailUpkeep::Acknowledge(vec![(0, sender.last_sent)]);
+        let mut apply = |upkeep, index| {
+            sender.apply(upkeep, Index(index));
+            (sender.hold.map(|hold| hold.since.sequence), sender.waiting())
+        };
+
+        assert_eq!(apply(MailUpkeep::Hold, 1), (Some(1), 1));
+        assert_eq!(apply(delivered.clone(), 2), (Some(1), 1));
+        assert_eq!(apply(MailUpkeep::Hold, 3), (Some(1), 1));
+        assert_eq!(apply(MailUpkeep::Release, 4), (None, 1));
+        assert_eq!(apply(delivered, 5), (None, 0));
+        assert_eq!(apply(MailUpkeep::Hold, 6), (Some(6), 0));
     }
 
     #[test]

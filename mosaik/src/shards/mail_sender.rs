@@ -11,7 +11,8 @@ use tokio::{
 use super::{
     Sharded,
     client::ShardRouter,
-    mail::{BATCH_ITEMS, MailItems, MailNumber, Mailbox},
+    mail::{BATCH_ITEMS, MailHold, MailItems, MailNumber, MailUpkeep, Mailbox},
+    protocol::{MailRequest, MailStatus},
     state::{MailMethods, MailOf},
 };
 use crate::{
@@ -32,6 +33,58 @@ const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_s
 const UNREADABLE_PAUSE: Duration = Duration::from_millis(50);
 /// The time without a delivery after which a report names the pair.
 const STUCK_AFTER: Duration = Duration::from_secs(10);
+/// The time after its last renewal at which a leader ends a hold.
+pub(super) const HOLD_LEASE: Duration = Duration::from_secs(20);
+
+/// The mail of a shard of any type.
+pub(super) trait ShardMail: Send + Sync {
+    /// Returns `None` while the member cannot read its state.
+    fn status(&self) -> Option<MailStatus>;
+
+    /// Returns the status after a request, or `None` if that has failed.
+    fn serve(self: Arc<Self>, request: MailRequest) -> BoxFuture<'static, Option<MailStatus>>;
+}
+
+impl<M: Sharded> ShardMail for TypedMember<M> {
+    fn status(&self) -> Option<MailStatus> {
+        if M::__MAIL.is_none() {
+            return Some(MailStatus::default());
+        }
+        let mailbox = committed_mail(self)?;
+        let held_since = mailbox.hold.map(|hold| hold.since);
+        Some(MailStatus {
+            held_since,
+            waiting: mailbox.waiting() as u64,
+            last_sent: mailbox.last_sent,
+        })
+    }
+
+    fn serve(self: Arc<Self>, request: MailRequest) -> BoxFuture<'static, Option<MailStatus>> {
+        Box::pin(async move {
+            let (methods, upkeep) = match (M::__MAIL, request) {
+                (None, _) | (_, MailRequest::Status) => return self.status(),
+                (Some(methods), MailRequest::Hold) => (methods, MailUpkeep::Hold),
+                (Some(methods), MailRequest::Release) => (methods, MailUpkeep::Release),
+            };
+
+            // A member reads its own writes, so the status is no older than the request.
+            let sender = CommandSender::<M>::new(self.core().caller(), None);
+            sender.execute((methods.upkeep)(upkeep), CommandMode::Plain).await.ok()?;
+            self.status().filter(|mail| mail.held_since.is_some() || request != MailRequest::Hold)
+        })
+    }
+}
+
+/// A member that is not confirmed may have computed other mail than its group.
+fn committed_mail<M: Sharded>(member: &TypedMember<M>) -> Option<Mailbox<MailOf<M>>> {
+    let is_confirmed = || member.core().serves(Access::OwnState);
+    if !is_confirmed() {
+        return None;
+    }
+
+    let read = |state: &M, _| state.__mail().map(|mail| mail.mailbox().clone());
+    member.published().try_read(read).ok()?.filter(|_| is_confirmed())
+}
 
 /// The receivers for which a leader has mail under way: since when, and why the last attempt has failed.
 #[derive(Default)]
@@ -59,7 +112,8 @@ pub(super) fn start<M: Sharded>(group: &Group<M>, shard: u32, router: Arc<ShardR
         shard,
         router: router.clone(),
         routes: BTreeMap::new(),
-        is_acknowledging: false,
+        is_in_upkeep: false,
+        hold: None,
         under_way: FuturesUnordered::new(),
     });
 }
@@ -71,7 +125,9 @@ struct MailSender<M: Sharded> {
     router: Arc<ShardRouter<M>>,
     applied: watch::Receiver<LogEndTracker>,
     routes: BTreeMap<u32, MailRoute>,
-    is_acknowledging: bool,
+    is_in_upkeep: bool,
+    /// The shard's hold, and the time at which this leader has first seen it so.
+    hold: Option<(MailHold, Instant)>,
     under_way: FuturesUnordered<BoxFuture<'static, SendOutcome<M>>>,
 }
 
@@ -89,7 +145,7 @@ struct MailRoute {
 
 enum SendOutcome<M: Sharded> {
     Batch { receiver: u32, count: usize, result: Result<MailNumber, CommandError<M>> },
-    Acknowledged,
+    Upkeep,
 }
 
 impl<M: Sharded> MailSender<M> {
@@ -97,19 +153,32 @@ impl<M: Sharded> MailSender<M> {
         self.member.core().service()
     }
 
-    /// Returns the committed mail. A member that is not confirmed may have computed other mail than its group.
-    fn read(&self) -> Option<Mailbox<MailOf<M>>> {
-        let is_confirmed = || self.member.core().serves(Access::OwnState);
-        if !is_confirmed() {
-            return None;
-        }
+    /// Returns the time until the lease of a hold ends, and releases it then.
+    fn follow_hold(&mut self, methods: &MailMethods<M>, hold: MailHold) -> Duration {
+        self.hold.take_if(|(known, _)| *known != hold);
+        let (_, renewed_at) = self.hold.get_or_insert((hold, Instant::now()));
 
-        let read = |state: &M, _| state.__mail().map(|mail| mail.mailbox().clone());
-        self.member.published().try_read(read).ok()?.filter(|_| is_confirmed())
+        let left = HOLD_LEASE.checked_sub(renewed_at.elapsed()).filter(|left| !left.is_zero());
+        if left.is_none() && !self.is_in_upkeep && self.member.core().serves(Access::Write) {
+            let name = &self.member.core().config().title.name;
+            tracing::warn!(
+                "{name} sends its mail again, since a backup has broken off; repeat that"
+            );
+            self.send_upkeep(methods, MailUpkeep::Release);
+        }
+        left.unwrap_or(HOLD_LEASE)
     }
 
-    fn send_all(&mut self, methods: &MailMethods<M>) -> Option<()> {
-        let mailbox = self.read()?;
+    /// After a failure the state is unchanged, and so the command is sent again.
+    fn send_upkeep(&mut self, methods: &MailMethods<M>, upkeep: MailUpkeep) {
+        self.is_in_upkeep = true;
+        let sender = CommandSender::<M>::new(self.member.core().caller(), None);
+        let sent = sender.execute((methods.upkeep)(upkeep), CommandMode::Repeated);
+        let paused = sent.then(|_| sleep(ACKNOWLEDGE_PAUSE));
+        self.under_way.push(paused.map(|()| SendOutcome::Upkeep).boxed());
+    }
+
+    fn send_all(&mut self, methods: &MailMethods<M>, mailbox: &Mailbox<MailOf<M>>) -> Option<()> {
         let mut delivered = Vec::new();
         for (receiver, oldest, newest) in mailbox.receivers() {
             let route = self.routes.entry(receiver).or_insert(MailRoute {
@@ -127,12 +196,8 @@ impl<M: Sharded> MailSender<M> {
             }
         }
 
-        if !delivered.is_empty() && !std::mem::replace(&mut self.is_acknowledging, true) {
-            let sender = CommandSender::<M>::new(self.member.core().caller(), None);
-            let sent = sender.execute((methods.acknowledge)(delivered), CommandMode::Repeated);
-            // After a failure the mail is still there, and so is acknowledged again.
-            let paused = sent.then(|_| sleep(ACKNOWLEDGE_PAUSE));
-            self.under_way.push(paused.map(|()| SendOutcome::Acknowledged).boxed());
+        if !delivered.is_empty() && !self.is_in_upkeep {
+            self.send_upkeep(methods, MailUpkeep::Acknowledge(delivered));
         }
         Some(())
     }
@@ -149,6 +214,11 @@ impl<M: Sharded> MailSender<M> {
 
         let route = self.routes.get_mut(&receiver)?;
         route.is_sending = true;
+        #[cfg(any(test, feature = "faults"))]
+        if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::OvertakesBatches)
+        {
+            (route.is_sending, route.delivered) = (false, last);
+        }
         let pause = route.retries.as_mut().map(Backoff::pause);
         let first = (Instant::now(), "it does not respond");
         self.undelivered().0.lock().entry(receiver).or_insert(first);
@@ -166,7 +236,7 @@ impl<M: Sharded> MailSender<M> {
 
     fn on_outcome(&mut self, outcome: SendOutcome<M>) {
         let SendOutcome::Batch { receiver, count, result } = outcome else {
-            self.is_acknowledging = false;
+            self.is_in_upkeep = false;
             return;
         };
         let Some(route) = self.routes.get_mut(&receiver) else { return };
@@ -217,7 +287,15 @@ impl<M: Sharded> Schedule for MailSender<M> {
         while let Some(Some(outcome)) = self.under_way.next().now_or_never() {
             self.on_outcome(outcome);
         }
-        self.send_all(&M::__MAIL?).is_none().then_some(UNREADABLE_PAUSE)
+
+        let methods = M::__MAIL?;
+        let Some(mailbox) = committed_mail(&self.member) else { return Some(UNREADABLE_PAUSE) };
+        match mailbox.hold {
+            // A restored state has the hold of its backup, which the restore releases at its end.
+            Some(_) if self.router.service.founding().is_none() => Some(HOLD_LEASE),
+            Some(hold) => Some(self.follow_hold(&methods, hold)),
+            None => self.send_all(&methods, &mailbox).is_none().then_some(UNREADABLE_PAUSE),
+        }
     }
 
     async fn changed(&mut self) {

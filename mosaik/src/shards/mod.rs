@@ -29,6 +29,7 @@
 //! # }
 //! ```
 
+pub(crate) mod backup;
 mod client;
 mod directory;
 mod error;
@@ -46,6 +47,7 @@ mod plan;
 mod protocol;
 mod report;
 mod service;
+mod split;
 mod state;
 
 use std::{
@@ -55,22 +57,24 @@ use std::{
     time::Duration,
 };
 
-pub(crate) use self::protocol::service_id;
-use self::{
-    client::ShardRouter,
-    host::RunningHost,
-    protocol::HostCaller,
-    service::{Service, ServiceDeclaration},
-};
+pub(crate) use self::protocol::{CallKind, HostCaller, service_id};
 pub use self::{
+    backup::Manifest,
     client::{ShardedClient, ShardedClientOf},
     error::Error,
     host::ShardHost,
     local::LocalShards,
     mail::{Mail, MailFull},
+    operate::OperatorKey,
     outbox::{ShardDelivery, ShardedOutbox, ShardedSubscription},
     report::HostReport,
+    split::Split,
     state::Sharded,
+};
+use self::{
+    client::ShardRouter,
+    host::RunningHost,
+    service::{Service, ServiceDeclaration},
 };
 use crate::{
     discovery::Discovery,
@@ -79,6 +83,7 @@ use crate::{
     id::{PeerId, UniqueId},
     lifecycle::Shutdown,
     system::{random::Random, tasks::Tasks},
+    telemetry::Meters,
     transport::sim::SimNet,
     util::sync::Mutex,
 };
@@ -103,6 +108,7 @@ pub(crate) struct ShardsParts {
     pub(crate) tasks: Tasks,
     pub(crate) random: Random,
     pub(crate) shutdown: Shutdown,
+    pub(crate) telemetry: Meters,
     pub(crate) local: PeerId,
     /// The id of the program's build.
     pub(crate) build: Arc<str>,
@@ -168,7 +174,7 @@ impl Shards {
         let service = router.service.clone();
         let id = service.id();
 
-        let start = || RunningHost::start(service, host::shard_opener(router));
+        let start = || RunningHost::start(service, Box::new(router));
         ShardHost(self.0.hosts.get_or_open(id, start))
     }
 
@@ -190,19 +196,18 @@ impl Shards {
     pub async fn found(
         &self,
         name: &str,
-        key: impl Into<GroupKey>,
+        key: impl Into<OperatorKey>,
         hosts: usize,
         timeout: Duration,
     ) -> Result<(), Error> {
-        let caller = HostCaller::of_operator(&self.0.node, name, key.into());
+        let caller = self.operator(name, key.into());
         operate::found(&caller, hosts, timeout).await
     }
 
     /// Moves all copies away from a host, as `mosaik retire` does, and returns when it may stop for good. A
     /// host that has died is replaced at once. The moves go on if this is dropped or times out.
     ///
-    /// The service forgets a retired host once that has been silent for
-    /// [`replace_after`](crate::groups::ConsensusConfig::replace_after). If it runs again later, it counts as new.
+    /// A retired host gets no copy again, also after a restart. With an empty data directory it is a new one.
     ///
     /// # Errors
     /// [`Error::Refused`] if the peer is no host, or fewer hosts than the quorum would remain, and
@@ -210,16 +215,28 @@ impl Shards {
     pub async fn retire(
         &self,
         name: &str,
-        key: impl Into<GroupKey>,
+        key: impl Into<OperatorKey>,
         host: PeerId,
         timeout: Duration,
     ) -> Result<(), Error> {
-        let caller = HostCaller::of_operator(&self.0.node, name, key.into());
+        let caller = self.operator(name, key.into());
         operate::retire(&caller, host, timeout).await
     }
 
     pub(crate) fn reports(&self) -> Vec<HostReport> {
-        self.0.hosts.all().iter().take(MAX_REPORTED).map(|host| host.report()).collect()
+        let hosts = self.0.hosts.all().into_iter().take(MAX_REPORTED);
+        hosts.map(|host| ShardHost(host).report()).collect()
+    }
+
+    /// Returns a caller that lacks the service's types.
+    pub(crate) fn operator(
+        &self,
+        name: &str,
+        OperatorKey { key, service }: OperatorKey,
+    ) -> HostCaller {
+        let node = &self.0.node;
+        let id = service.unwrap_or_else(|| service_id(&key, &name.into()));
+        HostCaller::new(node, node.groups.with_key(key), id, name)
     }
 
     fn router<M: Sharded>(&self, key: GroupKey) -> Arc<ShardRouter<M>> {

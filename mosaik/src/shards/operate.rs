@@ -8,11 +8,13 @@ use tokio::time::{Instant, sleep};
 use super::{
     Error,
     plan::{MAX_HOSTS, ShardPlan},
-    protocol::{HostCaller, HostPhase, HostRequest, HostResponse, HostStatus, Retirement},
+    protocol::{
+        BackupSource, HostCaller, HostPhase, HostRequest, HostResponse, HostStatus, Retirement,
+    },
     state::MAX_SHARDS,
 };
 use crate::{
-    groups::services::clients::ClientError,
+    groups::{GroupKey, services::clients::ClientError},
     id::{PeerId, UniqueId},
     util::fmt::shown,
 };
@@ -20,24 +22,46 @@ use crate::{
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The time in which the hosts must open their groups.
-const OPENING: Duration = Duration::from_secs(120);
+pub(super) const OPENING: Duration = Duration::from_secs(120);
 /// The most groups that an error names.
 const MAX_NAMED: usize = 5;
 
+/// The key with which an operator proves a request to a service. A [`GroupKey`] converts into it.
+#[derive(Clone, Copy, Debug)]
+pub struct OperatorKey {
+    pub(super) key: GroupKey,
+    pub(super) service: Option<UniqueId>,
+}
+
+impl OperatorKey {
+    /// Takes a rotated key. The service's id follows from the original one, so give the
+    /// [id that its hosts report](super::HostReport::id).
+    #[must_use]
+    pub fn rotated(key: impl Into<GroupKey>, service: UniqueId) -> Self {
+        Self { key: key.into(), service: Some(service) }
+    }
+}
+
+impl<K: Into<GroupKey>> From<K> for OperatorKey {
+    fn from(key: K) -> Self {
+        Self { key: key.into(), service: None }
+    }
+}
+
 /// The time that an operator has given to a request.
 #[derive(Clone, Copy)]
-struct Patience {
+pub(super) struct Patience {
     since: Instant,
     limit: Duration,
 }
 
 impl Patience {
-    fn new(limit: Duration) -> Self {
+    pub(super) fn new(limit: Duration) -> Self {
         Self { since: Instant::now(), limit }
     }
 
     /// Pauses before the next attempt, or fails with what the request is waiting for.
-    async fn pause(self, waits_for: impl FnOnce() -> String) -> Result<(), Error> {
+    pub(super) async fn pause(self, waits_for: impl FnOnce() -> String) -> Result<(), Error> {
         if self.since.elapsed() >= self.limit {
             return Err(Error::Timeout(waits_for()));
         }
@@ -47,53 +71,91 @@ impl Patience {
 }
 
 pub(super) async fn found(caller: &HostCaller, count: usize, limit: Duration) -> Result<(), Error> {
-    let work = async {
-        let hosts = gather(caller, count, Patience::new(limit)).await?;
-        let patience = Patience::new(OPENING);
-        let founding = match founding_under_way(caller, &hosts)? {
-            Some(founding) => founding,
-            None => begin(caller, &hosts, patience).await?,
-        };
+    let work = async { Founding::begin(caller, count, None, limit).await?.confirm().await };
+    caller.node.tasks.until_cancelled(work).await.ok_or(Error::NetworkGone)?
+}
 
-        // The id gives access to the shards, so no host stores it before all of them exist.
+/// A founding that all its hosts have begun.
+pub(super) struct Founding<'a> {
+    caller: &'a HostCaller,
+    pub(super) id: UniqueId,
+    pub(super) hosts: Vec<PeerId>,
+}
+
+impl<'a> Founding<'a> {
+    /// Waits up to `limit` for `count` hosts. It goes on with a founding from the same source that is under way.
+    pub(super) async fn begin(
+        caller: &'a HostCaller,
+        count: usize,
+        source: Option<BackupSource>,
+        limit: Duration,
+    ) -> Result<Self, Error> {
+        let hosts = gather(caller, count, source, Patience::new(limit)).await?;
+        let id = match founding_under_way(caller, &hosts, source)? {
+            Some(id) => id,
+            None => begin(caller, &hosts, source).await?,
+        };
+        Ok(Self { caller, id, hosts: hosts.into_keys().collect() })
+    }
+
+    /// Waits until all groups are open, and then has the hosts store the id. That gives access to the shards.
+    pub(super) async fn confirm(&self) -> Result<(), Error> {
+        let Self { caller, id: founding, .. } = *self;
+        let patience = Patience::new(OPENING);
         let is_open = |phase| !matches!(phase, HostPhase::Founding { is_open: false, .. });
         let is_stored = |phase| matches!(phase, HostPhase::Founded(_));
+
         let steps: [(_, fn(_) -> _); 2] =
             [(HostRequest::Status, is_open), (HostRequest::Confirm { founding }, is_stored)];
         for (request, is_done) in steps {
             let repeat = |host| repeat_until(caller, host, &request, founding, is_done, patience);
-            try_join_all(hosts.keys().copied().map(repeat)).await?;
+            try_join_all(self.hosts.iter().copied().map(repeat)).await?;
         }
         Ok(())
-    };
-    caller.node.tasks.until_cancelled(work).await.ok_or(Error::NetworkGone)?
+    }
 }
 
 /// Waits until `count` hosts respond, and returns all that do.
 async fn gather(
     caller: &HostCaller,
     count: usize,
+    source: Option<BackupSource>,
     patience: Patience,
 ) -> Result<BTreeMap<PeerId, HostStatus>, Error> {
     let name = &caller.name;
     loop {
         let mut hosts = BTreeMap::new();
-        let mut hint = "check the name and the key, and that each has a data directory".to_owned();
+        let mut failures = Vec::new();
         let mut statuses = caller.statuses();
         while let Some((host, status)) = statuses.next().await {
             match status {
+                Ok(HostStatus { phase: HostPhase::Founded(_), .. }) if source.is_some() => {
+                    return Err(Error::Refused(format!(
+                        "{name} runs already, on {}. To replace it, stop all its hosts, move their data \
+                        directories aside, and start them again",
+                        host.fmt_short()
+                    )));
+                }
                 Ok(HostStatus { phase: HostPhase::Founded(_), .. }) => {
                     return Err(Error::Founded(name.to_string()));
                 }
                 Ok(status) => drop(hosts.insert(host, status)),
                 Err(ClientError::NotServed) => {}
-                Err(error) => hint = format!("{} {error}", host.fmt_short()),
+                Err(error) => failures.push((host, error)),
             }
         }
 
         if hosts.len() >= count.max(1) {
             return Ok(hosts);
         }
+
+        // Earlier hosts may have died, and a refusal says more.
+        let failure =
+            failures.iter().min_by_key(|(_, error)| matches!(error, ClientError::Unreachable(_)));
+        let hint = match failure {
+            Some((host, error)) => format!("{} {error}", host.fmt_short()),
+            None => "check the name and the key, and that each has a data directory".into(),
+        };
         let waits_for = || format!("{} of {count} hosts of {name} respond; {hint}", hosts.len());
         patience.pause(waits_for).await?;
     }
@@ -103,11 +165,19 @@ async fn gather(
 fn founding_under_way(
     caller: &HostCaller,
     hosts: &BTreeMap<PeerId, HostStatus>,
+    source: Option<BackupSource>,
 ) -> Result<Option<UniqueId>, Error> {
     let mut foundings = Vec::new();
     for (host, status) in hosts {
         foundings.push(match status.phase {
             HostPhase::Empty => None,
+            HostPhase::Founding { source: theirs, .. } if theirs != source => {
+                return Err(Error::Refused(format!(
+                    "the hosts of {} have begun another founding or restore; repeat that, or restart them \
+                    with empty data directories",
+                    caller.name
+                )));
+            }
             HostPhase::Founding { id, .. } | HostPhase::Founded(id) => Some(id),
             HostPhase::Occupied => {
                 return Err(Error::Refused(format!(
@@ -127,7 +197,7 @@ fn founding_under_way(
     }
 }
 
-fn broken_off(caller: &HostCaller) -> Error {
+pub(super) fn broken_off(caller: &HostCaller) -> Error {
     Error::Refused(format!(
         "the hosts of {} are not in one founding; unless another operator completes it, \
         empty their data directories, and repeat this",
@@ -139,11 +209,21 @@ fn broken_off(caller: &HostCaller) -> Error {
 async fn begin(
     caller: &HostCaller,
     hosts: &BTreeMap<PeerId, HostStatus>,
-    patience: Patience,
+    source: Option<BackupSource>,
 ) -> Result<UniqueId, Error> {
-    let plan = first_plan(&caller.name, hosts).map_err(Error::Refused)?;
+    let name = &caller.name;
+    let plan = first_plan(name, hosts).map_err(Error::Refused)?;
+    let refusal = hosts.iter().find_map(|(host, status)| match source {
+        Some(source) => source.misfit(status.size, status.splits),
+        None => status.needs_backup.then(|| {
+            format!("{} awaits a restore of {name}; run `mosaik restore`", host.fmt_short())
+        }),
+    });
+    refusal.map_or(Ok(()), |refusal| Err(Error::Refused(refusal)))?;
+
+    let patience = Patience::new(OPENING);
     let founding = UniqueId::from_bytes(caller.node.random.bytes());
-    let request = HostRequest::Found { founding, plan: plan.encode() };
+    let request = HostRequest::Found { founding, plan: plan.encode(), source };
     let begin = |host| repeat_until(caller, host, &request, founding, |_| true, patience);
 
     // A host takes one founding. So of two operators, one is refused by the first host, and stops.

@@ -131,7 +131,7 @@ impl<T> Stream for ShardedSubscription<T> {
         if let Some(opening) = &mut self.opening {
             let opened = ready!(opening.poll_unpin(cx));
             self.opening = None;
-            self.shards = opened?;
+            self.shards = opened.inspect_err(|error| self.end = Some(error.clone()))?;
         }
 
         let next = ready!(self.shards.poll_next_unpin(cx));

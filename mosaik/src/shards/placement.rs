@@ -59,7 +59,11 @@ pub(super) fn next_step(
     let has_caught_up = |holder: &PeerId| {
         members.iter().any(|member| member.peer == *holder && member.is_caught_up)
     };
-    if !planned.iter().all(has_caught_up) {
+    let may_evict = planned.iter().all(has_caught_up);
+    #[cfg(any(test, feature = "faults"))]
+    let may_evict = may_evict
+        || crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::EvictsEarly);
+    if !may_evict {
         return None;
     }
 

@@ -28,6 +28,8 @@ pub(super) struct ShardPlan {
     pub(super) hosts: Vec<PlannedHost>,
     /// For each shard and then the directory: the positions of its holders in `hosts`, the leader first.
     groups: Vec<Vec<usize>>,
+    /// The encoded format in which all shards are to work; no bytes until the directory's first round.
+    pub(super) types: Bytes,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,6 +50,8 @@ pub(super) struct HostSurvey {
     /// Those that an operator retires.
     pub(super) retiring: BTreeSet<PeerId>,
     pub(super) builds_differ: bool,
+    /// The encoded format to which all that respond are ready to switch.
+    pub(super) types: Option<Bytes>,
 }
 
 impl ShardPlan {
@@ -57,8 +61,8 @@ impl ShardPlan {
         hosts: impl Iterator<Item = (PeerId, Option<UniqueId>)>,
     ) -> Self {
         let survey = HostSurvey { responding: hosts.collect(), ..HostSurvey::default() };
-        let mut plan =
-            Self { hosts: Vec::new(), groups: vec![Vec::new(); size.shards as usize + 1] };
+        let groups = vec![Vec::new(); size.shards as usize + 1];
+        let mut plan = Self { hosts: Vec::new(), groups, types: Bytes::new() };
         plan.update_hosts(&survey);
 
         plan.for_each_layer(&survey, |layer| {
@@ -85,8 +89,7 @@ impl ShardPlan {
     }
 
     pub(super) fn encode(&self) -> Bytes {
-        // It is plain data, and all of it can be encoded.
-        schema::encode(self).unwrap_or_default()
+        schema::encode(self).expect("it is plain data")
     }
 
     /// Returns each group's number and its holders, the leader first.
@@ -106,10 +109,15 @@ impl ShardPlan {
         let is_silent = |host: &&PlannedHost| {
             !survey.responding.contains_key(&host.id) && plan.holds_any(host.id)
         };
-        let pause = match plan.hosts.iter().find(is_silent) {
-            Some(host) => Some(BalancePause::SilentHost(host.id)),
+        let silent = plan.hosts.iter().find(is_silent).map(|host| host.id);
+        let pause = match silent {
+            Some(host) => Some(BalancePause::SilentHost(host)),
             None => survey.builds_differ.then_some(BalancePause::BuildsDiffer),
         };
+
+        if let (None, Some(types)) = (silent, &survey.types) {
+            plan.types = types.clone();
+        }
 
         if pause.is_none() {
             plan.for_each_layer(survey, |layer| layer.balance());
@@ -133,13 +141,13 @@ impl ShardPlan {
         self.hosts.extend(new.map(|(id, domain)| PlannedHost { id, domain, is_retired: false }));
     }
 
-    /// Drops the silent hosts that have no copy. A retired one stays until it is lost, since it would count as
-    /// new after a restart.
+    /// Drops the silent hosts that have no copy. A retired one would count as new if it returned, so it stays
+    /// until the list is full.
     fn drop_absent_hosts(&mut self, survey: &HostSurvey) {
         for position in (0..self.hosts.len()).rev() {
             let PlannedHost { id, is_retired, .. } = self.hosts[position];
             let is_absent = match is_retired {
-                true => survey.lost.contains(&id),
+                true => survey.lost.contains(&id) && self.hosts.len() == MAX_HOSTS,
                 false => !survey.responding.contains_key(&id),
             };
 

@@ -8,23 +8,24 @@ use bytes::Bytes;
 use futures::{Stream, stream::FuturesUnordered};
 use serde::{Deserialize, Serialize};
 
-use super::ShardsParts;
+use super::{ShardsParts, mail::MailNumber};
 use crate::{
     eligibility::{Require, Requirements},
     functions::{CallContext, HandlerPool, PeerCaller, UnlistedHandler, UnlistedOptions},
     groups::{
         GroupBuilder, GroupConfig, GroupKey, KeyProof,
+        replica::format::FormatId,
         services::clients::{ClientError, exchange, malformed},
     },
-    id::{Digest, PeerId, UniqueId},
+    id::{Digest, GroupId, PeerId, UniqueId},
     schema,
     transport::{AccessKey, decode_message},
 };
 
 const CALLER_PROOF: &str = "mosaik 2027-01 caller of a host";
 const HOST_PROOF: &str = "mosaik 2027-01 host";
-/// The largest request, in bytes. It holds the largest plan.
-const REQUEST_BYTES: usize = 256 * 1024;
+/// The largest request, in bytes. It holds the largest plan, with its types.
+const REQUEST_BYTES: usize = 1024 * 1024;
 
 /// Returns the id of the service with this key and the id of this name.
 pub(crate) fn service_id(key: &GroupKey, name: &UniqueId) -> UniqueId {
@@ -49,10 +50,11 @@ impl std::fmt::Display for ServiceSize {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum HostRequest {
     Status,
-    /// Makes an empty host found its groups of an encoded plan.
+    /// Makes an empty host found its groups of an encoded plan. With a source, its shards await their restore.
     Found {
         founding: UniqueId,
         plan: Bytes,
+        source: Option<BackupSource>,
     },
     /// Says that all groups of the founding are open.
     Confirm {
@@ -71,13 +73,78 @@ pub(super) enum HostRequest {
     },
     /// Gets [`HostResponse::Retiring`] from the host that leads the directory. It may be repeated.
     Retire(PeerId),
+    /// Is served by each shard that the host leads.
+    Mail {
+        founding: UniqueId,
+        request: MailRequest,
+    },
+    /// Asks for the shard of a call that is encoded in the host's types.
+    Route(CallKind, Bytes),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum CallKind {
+    Command,
+    Query,
+}
+
+/// Each may be repeated.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum MailRequest {
+    Status,
+    /// Begins a hold, or renews it.
+    Hold,
+    Release,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct MailStatus {
+    /// Identifies the shard's hold.
+    pub(super) held_since: Option<MailNumber>,
+    /// The number of mails whose delivery is not acknowledged.
+    pub(super) waiting: u64,
+    pub(super) last_sent: MailNumber,
+}
+
+/// The backup from which a service is founded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct BackupSource {
+    /// The hash of the hashes of its files.
+    pub(super) files: Digest,
+    pub(super) shards: u32,
+    pub(super) is_final: bool,
+}
+
+impl BackupSource {
+    /// Returns the reason why a program of this size cannot restore it. `splits` is true if that has `retain`.
+    pub(super) fn misfit(
+        self,
+        ServiceSize { shards, .. }: ServiceSize,
+        splits: bool,
+    ) -> Option<String> {
+        let advice = if self.shards == shards {
+            return None;
+        } else if self.shards == 0 || !shards.is_multiple_of(self.shards) {
+            "declare the former, or a multiple"
+        } else if !self.is_final {
+            "only a backup that was made with --final can be split"
+        } else if !splits {
+            "add `retain` to its attribute, so that each shard can drop the keys of the others"
+        } else {
+            return None;
+        };
+        Some(format!("the backup has {} shards, and the program {shards}; {advice}", self.shards))
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum HostResponse {
     /// The host's status after the request, whether that had an effect or not.
-    Status(HostStatus),
+    Status(Box<HostStatus>),
     Retiring(Retirement),
+    Mail(Vec<(u32, MailStatus)>),
+    /// `None` for a call without a key.
+    Route(Option<u32>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,6 +160,22 @@ pub(super) struct HostStatus {
     pub(super) settled: Vec<u32>,
     /// True if it cannot keep a copy current. It then counts as silent.
     pub(super) is_broken: bool,
+    pub(super) types: HostTypes,
+    /// True if it was started to await a restore.
+    pub(super) needs_backup: bool,
+    /// True if its type has `retain`.
+    pub(super) splits: bool,
+    /// The shards that it leads, and that await their restore.
+    pub(super) unrestored: Vec<u32>,
+}
+
+/// The types of a host's program.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct HostTypes {
+    pub(super) id: FormatId,
+    pub(super) is_by_hand: bool,
+    /// True if one of its shards works in them.
+    pub(super) are_in_use: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,7 +185,8 @@ pub(super) enum HostPhase {
     Occupied,
     Founding {
         id: UniqueId,
-        /// True if all its groups are online.
+        source: Option<BackupSource>,
+        /// True if all its groups are online, and none awaits its restore.
         is_open: bool,
     },
     /// It has stored this id.
@@ -127,7 +211,7 @@ pub(super) type ProvedRequest = (KeyProof, Option<KeyProof>, Bytes);
 pub(super) type ProvedResponse = Option<(KeyProof, Bytes)>;
 
 /// Calls the hosts of one service.
-pub(super) struct HostCaller {
+pub(crate) struct HostCaller {
     pub(super) node: Arc<ShardsParts>,
     /// The settings of the service's groups, under its own id and name.
     pub(super) config: GroupConfig,
@@ -147,11 +231,6 @@ impl HostCaller {
         let hosts = node.discovery.tagged_peers(id);
         let pool = node.functions.handler_pool(name.into(), hosts, config.validators.clone(), None);
         Self { node: node.clone(), caller: pool.caller(id), pool, config, name: name.into() }
-    }
-
-    /// Returns a caller that lacks the service's types.
-    pub(super) fn of_operator(node: &Arc<ShardsParts>, name: &str, key: GroupKey) -> Self {
-        Self::new(node, node.groups.with_key(key), service_id(&key, &name.into()), name)
     }
 
     pub(super) async fn call(
@@ -183,8 +262,8 @@ impl HostCaller {
         request: &HostRequest,
     ) -> Result<HostStatus, ClientError> {
         match self.call(host, request).await? {
-            HostResponse::Status(status) => Ok(status),
-            HostResponse::Retiring(_) => Err(malformed()),
+            HostResponse::Status(status) => Ok(*status),
+            _ => Err(malformed()),
         }
     }
 
@@ -194,6 +273,30 @@ impl HostCaller {
     ) -> impl Stream<Item = (PeerId, Result<HostStatus, ClientError>)> + Unpin {
         let ask = |host| async move { (host, self.status_after(host, &HostRequest::Status).await) };
         FuturesUnordered::from_iter(self.pool.peers().into_iter().map(ask))
+    }
+
+    /// Returns the shard of a call that is encoded in a host's types; `None` if it has no key.
+    pub(crate) async fn route(
+        &self,
+        host: PeerId,
+        kind: CallKind,
+        call: Bytes,
+    ) -> Result<Option<u32>, ClientError> {
+        match self.call(host, &HostRequest::Route(kind, call)).await? {
+            HostResponse::Route(shard) => Ok(shard),
+            _ => Err(malformed()),
+        }
+    }
+
+    /// The founding id is part of it, so that the groups of two foundings never meet as rivals, of which
+    /// each shard might keep another.
+    pub(super) fn group_id(&self, founding: UniqueId, group: u32) -> GroupId {
+        self.config.id.derive(founding).derive(group.to_le_bytes())
+    }
+
+    /// Returns the keys that the hosts may accept from an operator: the oldest, and a newer one.
+    pub(crate) fn keys(&self) -> (GroupKey, Option<GroupKey>) {
+        self.config.keyring.prove(|rotated| rotated.or(self.config.key))
     }
 
     /// Serves the function to callers that have the key and the tickets of a member.

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::id::UniqueId;
+use super::state::MAX_SHARDS;
+use crate::id::{GroupId, UniqueId};
 
 /// The state of a sharded service at one of its hosts.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -12,12 +13,23 @@ pub struct HostReport {
     pub name: String,
     /// The service's id, which follows from its name and its key.
     pub id: UniqueId,
+    /// True if the host has rotated keys for it.
+    pub has_rotated_keys: bool,
+    /// The number of its shards.
+    pub shards: u32,
     /// Digits that stand for the host's founding; or the reason why it has none.
     pub founding: Result<String, String>,
+    /// The service's groups of which this host is a member: those of `held`, and then perhaps the directory.
+    #[serde(deserialize_with = "crate::schema::at_most::<MAX_GROUPS, _, _>")]
+    pub groups: Vec<GroupId>,
     /// The shards of which this host is a member, or is about to be.
     pub held: Vec<u32>,
     /// Those that it leads.
     pub led: Vec<u32>,
+    /// The shards that it is to hold; `None` until the directory has told it.
+    pub planned: Option<Vec<u32>>,
+    /// The reason why it gets no copy, such as that it is retired. It follows the host's name.
+    pub refusal: Option<String>,
     /// A sentence for each of the first 16 pairs of shards whose mail has not moved for 10 s.
     #[serde(deserialize_with = "crate::schema::at_most::<MAX_STUCK, _, _>")]
     pub stuck_mail: Vec<String>,
@@ -27,4 +39,12 @@ pub struct HostReport {
     pub paused: Option<String>,
 }
 
+impl HostReport {
+    /// A peer may report any number.
+    pub(crate) fn shard_count(&self) -> usize {
+        self.shards.min(MAX_SHARDS) as usize
+    }
+}
+
 pub(super) const MAX_STUCK: usize = 16;
+const MAX_GROUPS: usize = MAX_SHARDS as usize + 1;

@@ -1,6 +1,6 @@
 //! What a node's host and clients of one service share: its declaration, and its founding id.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::StreamExt;
 use tokio::{
@@ -11,10 +11,13 @@ use tokio_util::sync::DropGuard;
 
 use super::{
     Sharded, ShardsParts,
-    protocol::{HostCaller, HostPhase, ServiceSize, service_id},
+    protocol::{HostCaller, HostPhase, HostStatus, ServiceSize, service_id},
 };
 use crate::{
-    groups::{GroupBuilder, GroupInstance, GroupKey, Quorum, services::clients::ClientError},
+    groups::{
+        AwaitedBackup, GroupBuilder, GroupInstance, GroupKey, Quorum,
+        services::clients::ClientError,
+    },
     id::{GroupId, UniqueId},
     lifecycle::{Ended, ReadinessGuard, Wait},
     system::tasks::Tasks,
@@ -48,6 +51,8 @@ pub(super) struct Service {
     pub(super) hosts: Arc<HostCaller>,
     pub(super) size: ServiceSize,
     declare: fn(GroupBuilder<'_>) -> GroupBuilder<'_>,
+    /// True if the node was started to await the service's restore.
+    pub(super) needs_backup: bool,
     /// Set once.
     founding: watch::Sender<Option<UniqueId>>,
     /// The reason why the founding id is not known yet.
@@ -76,6 +81,7 @@ impl Service {
 
         let tasks = node.tasks.child();
         let service = Arc::new(Self {
+            needs_backup: node.groups.take_over_restore(&hosts.config),
             hosts,
             size: ServiceSize { shards, copies },
             declare,
@@ -143,10 +149,8 @@ impl Service {
         self.founding() == Some(founding)
     }
 
-    /// The founding id is part of it, so that the groups of two foundings never meet as rivals, of which
-    /// each shard might keep another.
     pub(super) fn group_id(&self, founding: UniqueId, group: u32) -> GroupId {
-        self.id().derive(founding).derive(group.to_le_bytes())
+        self.hosts.group_id(founding, group)
     }
 
     pub(super) fn group_name(&self, group: u32) -> String {
@@ -159,9 +163,14 @@ impl Service {
     }
 
     /// Returns the builder of one group, with the options of the attribute.
-    pub(super) fn builder(&self, founding: UniqueId, group: u32) -> GroupBuilder<'_> {
+    pub(super) fn builder(
+        &self,
+        founding: UniqueId,
+        group: u32,
+        backup: Option<AwaitedBackup>,
+    ) -> GroupBuilder<'_> {
         let id = self.group_id(founding, group);
-        let instance = GroupInstance { id, family: self.hosts.name.clone() };
+        let instance = GroupInstance { id, family: self.hosts.name.clone(), backup };
         let builder = (self.declare)(self.node().groups.with_key(self.hosts.config.key));
         builder.instance(instance).with_name(self.group_name(group))
     }
@@ -181,8 +190,12 @@ async fn search(
 
     loop {
         let changed = hosts.pool.changed();
-        let reason = match find_founding(&hosts, size).await {
-            Ok(founding) => {
+        let reason = match find_founding(&hosts).await {
+            Ok((_, theirs)) if theirs != size => format!(
+                "{} was founded with {theirs}, and this program has {size}; declare the former",
+                hosts.name
+            ),
+            Ok((founding, _)) => {
                 service.upgrade()?.adopt(founding);
                 return Some(());
             }
@@ -203,31 +216,31 @@ async fn search(
     }
 }
 
-/// Returns the one founding id that the hosts have, or else a reason that follows the service's name.
-async fn find_founding(hosts: &HostCaller, size: ServiceSize) -> Result<UniqueId, String> {
+/// Returns the one founding id that the hosts have, and its size; or else a reason that follows the service's
+/// name.
+pub(super) async fn find_founding(hosts: &HostCaller) -> Result<(UniqueId, ServiceSize), String> {
     let mut statuses = hosts.statuses();
     let mut deadline = Instant::now() + hosts.config.consensus.query_timeout * 2;
-    let mut foundings = BTreeSet::new();
-    let mut unfounded = 0;
+    let mut foundings = BTreeMap::new();
+    let mut unfounded = Vec::new();
     let mut failure = None;
 
     while let Ok(Some((_, status))) = timeout_at(deadline, statuses.next()).await {
-        match status.map(|status| (status.phase, status.size)) {
-            Ok((HostPhase::Founded(id), theirs)) if theirs == size => {
-                foundings.insert(id);
+        match status {
+            Ok(HostStatus { phase: HostPhase::Founded(id), size, .. }) => {
+                foundings.insert(id, size);
                 deadline = deadline.min(Instant::now() + OTHER_FOUNDINGS_WAIT);
             }
-            Ok((HostPhase::Founded(_), theirs)) => {
-                return Err(format!(
-                    "was founded with {theirs}, and this program has {size}; declare the former"
-                ));
-            }
-            Ok(_) => unfounded += 1,
+            Ok(status) => unfounded.push(status),
             Err(ClientError::Unreachable(_) | ClientError::NotServed) => {}
             Err(error) => failure = Some(error),
         }
     }
 
+    let count = unfounded.first().map(|host| unfounded.len().max(host.size.copies as usize));
+    let is_restored = |host: &HostStatus| {
+        host.needs_backup || matches!(host.phase, HostPhase::Founding { source: Some(_), .. })
+    };
     let name = &hosts.name;
     match (Vec::from_iter(foundings).as_slice(), failure) {
         ([founding], _) => Ok(*founding),
@@ -235,11 +248,13 @@ async fn find_founding(hosts: &HostCaller, size: ServiceSize) -> Result<UniqueId
             which `mosaik status` lists"
             .into()),
         ([], Some(error)) => Err(error.to_string()),
-        ([], None) if unfounded > 0 => Err(format!(
-            "has no founded host in reach. If it is new, start its hosts and run \
-            `mosaik found {name} --hosts {}`; otherwise start its earlier hosts",
-            unfounded.max(size.copies)
-        )),
+        ([], None) if let Some(count) = count => Err(match unfounded.iter().any(is_restored) {
+            true => format!("waits for `mosaik restore {name} BACKUP --hosts {count}`"),
+            false => format!(
+                "has no founded host in reach. If it is new, start its hosts and run \
+                `mosaik found {name} --hosts {count}`; otherwise start its earlier hosts"
+            ),
+        }),
         ([], None) => {
             Err("has no host in reach; start them, or check the key and their tickets".into())
         }

@@ -3,8 +3,8 @@
 use serde::Serialize;
 
 use super::{
-    ShardedClient,
-    mail::{Mail, MailItems, MailNumber, Mailer},
+    ShardedClient, Split,
+    mail::{Mail, MailItems, MailUpkeep, Mailer},
 };
 use crate::{
     groups::{
@@ -33,6 +33,8 @@ pub trait ShardedStruct: GroupStateStruct + ShardedMethods {
     const SHARDS: u32;
     /// The `key` of the attribute.
     type Key: Serialize;
+    /// The `retain` of the attribute.
+    const __RETAIN: Option<fn(&mut Self, &Split<Self>)> = None;
 
     /// Borrows the field of the type [`Mail`], if there is one.
     fn __mail(&self) -> Option<&Mail<Self>> {
@@ -61,6 +63,12 @@ pub trait ShardedMethods: GroupStateImplBlock {
 
     /// Wraps a client in the generated one.
     fn __client(client: ShardedClient<Self>) -> Self::Client;
+
+    /// Returns `None` for a command without a key.
+    fn __shard_of_command(command: &Self::Command) -> Option<u32>;
+
+    /// Returns `None` for a query without a key.
+    fn __shard_of_query(query: &Self::Query) -> Option<u32>;
 }
 
 /// One call of any `#[mail]` method of `M`.
@@ -74,8 +82,8 @@ pub struct MailMethods<M: ShardedMethods> {
     pub handle: fn(&mut M, MailOf<M>, &ApplyContext),
     /// Returns the command that applies a batch from this sender.
     pub deliver: fn(u32, MailItems<MailOf<M>>) -> M::Command,
-    /// Returns the command that drops the mail up to a number for each receiver.
-    pub acknowledge: fn(Vec<(u32, MailNumber)>) -> M::Command,
+    /// Returns a leader's command about the shard's own mail.
+    pub upkeep: fn(MailUpkeep) -> M::Command,
 }
 
 /// Implemented for the key of `M` alone, so that another type gets this message.

@@ -46,6 +46,7 @@ pub(crate) enum Labels {
     GroupAndReason,
     Pipeline,
     PipelineAndReason,
+    Service,
 }
 
 impl Labels {
@@ -61,6 +62,7 @@ impl Labels {
             Self::GroupAndReason => &["network", "group", "reason"],
             Self::Pipeline => &["network", "pipeline"],
             Self::PipelineAndReason => &["network", "pipeline", "reason"],
+            Self::Service => &["network", "service"],
         }
     }
 }
@@ -227,6 +229,19 @@ metrics! {
         "Calls of stages that were repeated after an error";
     PIPELINE_FAILURES: Counter "mosaik.pipelines.failures" Count PipelineAndReason
         "Items that have failed, or whose outcome is unknown";
+
+    SHARDS_COUNT: Gauge "mosaik.shards.count" Count Service
+        "Shards of the service";
+    SHARDS_HELD: Gauge "mosaik.shards.held" Count Service
+        "Shards of which this host is a member";
+    SHARDS_LED: Gauge "mosaik.shards.led" Count Service
+        "Shards that this host leads. Over all hosts, it adds up to `mosaik.shards.count` while all shards serve";
+    SHARDS_MOVING: Gauge "mosaik.shards.moving" Count Service
+        "Groups that move or have no leader; 0 except on the host that leads the directory";
+    SHARDS_MAIL_WAITING: Gauge "mosaik.shards.mail.waiting" Count Service
+        "Mails whose delivery is not acknowledged, in the shards that this host leads";
+    SHARDS_MAIL_STUCK: Gauge "mosaik.shards.mail.stuck" Count Service
+        "Pairs of shards whose mail has not moved for 10 s, up to 16, of which this host leads the sender";
 
     GROUPS_ACTIVE: Gauge "mosaik.groups.active" Count Network
         "Groups that this node takes part in";

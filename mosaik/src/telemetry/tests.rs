@@ -1,3 +1,4 @@
+#[cfg(feature = "macros")]
 mod emitted;
 mod guide;
 

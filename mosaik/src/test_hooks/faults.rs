@@ -61,6 +61,14 @@ pub enum Fault {
     ResendsAfterOffline,
     /// A pipeline's result does not wait for the earlier items of its key.
     SkipsKeyOrder,
+    /// A host that is to join a shard may found it.
+    FoundsAgain,
+    /// A shard's leader evicts a holder before the planned ones have caught up.
+    EvictsEarly,
+    /// A backup of shards does not notice that a hold has lapsed.
+    MissesLapse,
+    /// A shard sends its next batch of mail before the last one is confirmed.
+    OvertakesBatches,
 }
 
 impl Fault {
@@ -84,6 +92,10 @@ impl Fault {
 
     /// The faults of pipelines.
     pub const OF_PIPELINES: [Self; 2] = [Self::ResendsAfterOffline, Self::SkipsKeyOrder];
+
+    /// The faults of shards.
+    pub const OF_SHARDS: [Self; 4] =
+        [Self::FoundsAgain, Self::EvictsEarly, Self::MissesLapse, Self::OvertakesBatches];
 
     /// Its name on command lines.
     #[must_use]
@@ -112,6 +124,10 @@ impl Fault {
             Self::OverrulesMajority => "overrules-majority",
             Self::ResendsAfterOffline => "resends-after-offline",
             Self::SkipsKeyOrder => "skips-key-order",
+            Self::FoundsAgain => "founds-again",
+            Self::EvictsEarly => "evicts-early",
+            Self::MissesLapse => "misses-lapse",
+            Self::OvertakesBatches => "overtakes-batches",
         }
     }
 
@@ -147,7 +163,8 @@ impl FromStr for Fault {
             .chain(Self::OF_DISKS)
             .chain(Self::OF_UPGRADES)
             .chain(Self::OF_RESULTS)
-            .chain(Self::OF_PIPELINES);
+            .chain(Self::OF_PIPELINES)
+            .chain(Self::OF_SHARDS);
         let found = all.find(|fault| fault.name() == name);
         found.ok_or_else(|| UnknownFault(name.to_owned()))
     }

@@ -3,7 +3,7 @@
 use mosaik::{
     Network,
     imbl::OrdMap,
-    shards::{LocalShards, Mail, MailFull},
+    shards::{LocalShards, Mail, MailFull, Split},
 };
 
 type Player = String;
@@ -81,4 +81,30 @@ fn unit_test() {
 
     wallet.deliver_mail();
     assert_eq!(wallet.of(&bob).balance(bob), 5);
+}
+
+#[mosaik::group_state("scores", quorum = 3, shards = 32, key = Player, retain = keep_own)]
+#[derive(Clone, Debug, Default)]
+pub struct Scores {
+    points: OrdMap<Player, u64>,
+    games: u64,
+}
+
+fn keep_own(scores: &mut Scores, split: &Split<Scores>) {
+    let all = std::mem::take(&mut scores.points);
+    scores.points = all.into_iter().filter(|(player, _)| split.keeps(player)).collect();
+
+    // What has no key would otherwise be counted several times.
+    if !split.is_first() {
+        scores.games = 0;
+    }
+}
+
+#[mosaik::group_state]
+impl Scores {
+    #[key(player)]
+    pub fn win(&mut self, player: Player) {
+        *self.points.entry(player).or_default() += 1;
+        self.games += 1;
+    }
 }

@@ -1,6 +1,6 @@
-//! `found`, `retire` and `status`, with the example `wallet` as separate processes.
+//! The commands for sharded services, with the example `wallet` as separate processes.
 
-use std::{collections::BTreeMap, net::SocketAddr, time::Duration};
+use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, time::Duration};
 
 use mosaik::{Network, inspect::Survey};
 use mosaik_tests::{
@@ -19,13 +19,21 @@ struct Deployment {
     entry: Network,
     directory: TempDir,
     hosts: BTreeMap<&'static str, Process>,
+    /// The file of the rotated key, once there is one.
+    new_key: Option<PathBuf>,
 }
 
 impl Deployment {
     async fn new() -> Self {
         let name = unique_name();
         let entry = lone(&name).build().await.unwrap();
-        Self { name, entry, directory: tempfile::tempdir().unwrap(), hosts: BTreeMap::new() }
+        Self {
+            name,
+            entry,
+            directory: tempfile::tempdir().unwrap(),
+            hosts: BTreeMap::new(),
+            new_key: None,
+        }
     }
 
     fn node(&self, words: &str) -> std::process::Command {
@@ -33,6 +41,9 @@ impl Deployment {
         command.args(words.split(' ')).env("MOSAIK_GROUP_KEY", "coins").env("MOSAIK_LOG", "error");
         command.args(["--network", &self.name, "--mdns=false", "--bind", "127.0.0.1:0"]);
         command.args(["--bootstrap", &self.entry.local().ticket().to_string()]);
+        command.args(
+            self.new_key.iter().map(|file| format!("--rotated-keys=wallet={}", file.display())),
+        );
         command
     }
 
@@ -51,6 +62,9 @@ impl Deployment {
     fn mosaik(&self, words: &str) -> Command {
         let mut command = observing(&self.name, &self.entry, words);
         command.env("MOSAIK_GROUP_KEY", "coins").args(["--wait", "60s"]);
+        if let Some(file) = &self.new_key {
+            command.env_remove("MOSAIK_GROUP_KEY").arg("--key-file").arg(file);
+        }
         command
     }
 
@@ -139,7 +153,7 @@ async fn deposit(api: SocketAddr) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long"]
-async fn wallet_is_founded_grows_loses_a_host_is_rolled_out_and_shrinks() {
+async fn wallet_is_founded_grows_loses_a_host_is_rolled_out_shrinks_and_is_restored() {
     let mut wallet = Deployment::new().await;
     let process = Process::start(&mut wallet.node("--role api --http 127.0.0.1:0")).unwrap();
     let api = address_of(&process);
@@ -168,9 +182,23 @@ async fn wallet_is_founded_grows_loses_a_host_is_rolled_out_and_shrinks() {
     }
     assert_coins_add_up(api, "growing").await;
     wallet.until_spread(6).await;
+    succeeds(&mut wallet.mosaik("groups scrub wallet --yes")).await;
 
+    let former = ["ada", "ben"].map(|name| {
+        let catalog = wallet.entry.discovery().catalog();
+        *catalog.peers().find(|peer| peer.label("name") == Some(name)).unwrap().id()
+    });
     wallet.hosts.remove("ben");
     assert_coins_add_up(api, "killed").await;
+    let status = outcome(&mut wallet.mosaik("status")).await.1;
+    assert!(
+        status.contains("32 of 32") && status.contains("`mosaik retire wallet HOST`"),
+        "{status}"
+    );
+    assert!(!status.contains("wallet/1"), "{status}");
+    fails(&mut wallet.mosaik("remove ben --yes"), "run `mosaik retire wallet").await;
+    let verdict = outcome(&mut wallet.mosaik("may-stop ada")).await.1;
+    assert_eq!(verdict.lines().filter(|line| line.contains("wallet")).count(), 1, "{verdict}");
     succeeds(&mut wallet.mosaik("retire wallet ben --yes")).await;
     wallet.until_spread(5).await;
 
@@ -185,6 +213,43 @@ async fn wallet_is_founded_grows_loses_a_host_is_rolled_out_and_shrinks() {
     wallet.stop("ada");
     assert_coins_add_up(api, "retired").await;
     wallet.until_spread(4).await;
+
+    let saved = wallet.directory.path().join("saved");
+    let [backup, restore] =
+        ["backup", "restore"].map(|verb| format!("{verb} wallet {}", saved.display()));
+    succeeds(&mut wallet.mosaik(&backup)).await;
+    fails(&mut wallet.mosaik(&backup), "holds a backup already").await;
+    succeeds(&mut wallet.mosaik("call wallet deposit late 5")).await;
+    fails(&mut wallet.mosaik("groups scrub wallet --yes"), "mosaik groups evict wallet").await;
+    for host in former {
+        succeeds(&mut wallet.mosaik(&format!("groups evict wallet {host} --yes"))).await;
+    }
+    // The record of the killed host still announces its shards.
+    let left = outcome(&mut wallet.mosaik("groups scrub wallet --yes")).await.2;
+    assert!(!left.contains("no member any more"), "{left}");
+    drop(process);
+    wallet.hosts.clear();
+
+    let new_key = wallet.new_key.insert(wallet.directory.path().join("new.key"));
+    std::fs::write(new_key, "a new key for all the coins\n").unwrap();
+    for host in ["gus", "hal", "ida"] {
+        wallet.start(host, "new");
+    }
+    fails(&mut wallet.mosaik(&restore), "add --hosts").await;
+    succeeds(wallet.mosaik(&restore).args(["--hosts", "3"])).await;
+    let process = Process::start(&mut wallet.node("--role api --http 127.0.0.1:0")).unwrap();
+    assert_coins_add_up(address_of(&process), "restored").await;
+
+    let call = async |words| outcome(&mut wallet.mosaik(&format!("call wallet {words}"))).await.1;
+    assert_eq!(call("deposit late 7").await.trim(), "7");
+    assert_eq!(call("balance late").await.trim(), "7");
+    fails(&mut wallet.mosaik("backup wallet/1 one"), "cannot be restored alone").await;
+    fails(&mut wallet.mosaik("groups upgrade wallet/1 --yes"), "name its service").await;
+    succeeds(&mut wallet.mosaik(&format!("{backup}-last --final --yes"))).await;
+    fails(&mut wallet.mosaik("call wallet deposit late 1"), "frozen").await;
+    succeeds(&mut wallet.mosaik("groups resume wallet --yes")).await;
+    assert_eq!(call("deposit late 1").await.trim(), "8");
+    fails(&mut wallet.mosaik("call wallet __DeliverMail 0 []"), "there is no method").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,20 +1,10 @@
-//! Transfers go on while hosts lose power or their disks, links are cut, and shards move.
+//! Transfers go on while hosts lose power or their disks, links are cut, shards move, and backups are made.
 
 use mosaik::testing::{DiskFaults, simulate};
-use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use rand::RngExt;
+use tokio::sync::watch;
 
-use super::*;
-
-async fn transfer_for_ever(bank: &ShardedClientOf<Bank>, accounts: &[u32], seed: u64) {
-    let mut random = StdRng::seed_from_u64(seed);
-    let bank = bank.with_timeout(secs(2));
-    loop {
-        let [from, to] = [(); 2].map(|()| *accounts.choose(&mut random).unwrap());
-        // An empty copy would have too few coins. Whether an interrupted transfer counts does not matter.
-        assert!(!matches!(bank.transfer(from, to, 1).await, Ok(Ok(false))));
-        sleep(Duration::from_millis(100)).await;
-    }
-}
+use super::{backup::Backup, *};
 
 async fn inject(cluster: &mut Cluster, random: &mut StdRng) {
     let running =
@@ -59,18 +49,37 @@ fn run(seed: u64) {
         let accounts = fund(&bank).await;
 
         let mut random = StdRng::seed_from_u64(seed);
+        let operator = cluster.nodes[0].clone();
+        let backup = watch::Sender::new(None);
+        // The faults make many fail, and their holds lapse.
+        let backups = async {
+            loop {
+                let slowly = async |shard| sleep(Duration::from_millis(300) * shard).await;
+                if let Ok(finished) = Backup::with(&operator, false, slowly).await {
+                    backup.send_replace(Some(finished));
+                }
+                sleep(secs(5)).await;
+            }
+        };
         let faults = async {
             for _ in 0..6 {
                 inject(&mut cluster, &mut random).await;
             }
+            within(backup.subscribe().wait_for(Option::is_some)).await.unwrap();
         };
         tokio::select! {
             () = transfer_for_ever(&bank, &accounts, seed) => {}
+            () = backups => {}
             () = faults => {}
         }
 
         cluster.until_settled(SHARDS).await;
         assert_funds_are_whole(&bank).await;
+
+        drop(bank);
+        cluster.replace_hosts::<Bank>().await;
+        backup.send_replace(None).unwrap().restore(&cluster).await.unwrap();
+        assert_funds_are_whole(&cluster.bank()).await;
     });
 }
 

@@ -44,12 +44,6 @@ fn assert_unready(node: &Network, words: &str) {
     assert!(reasons.iter().any(|reason| reason.contains(words)), "{reasons:?}");
 }
 
-#[track_caller]
-fn assert_fails(outcome: Result<(), Error>, words: &str) {
-    let error = outcome.unwrap_err().to_string();
-    assert!(error.contains(words), "{error}");
-}
-
 #[test]
 fn hosts_wait_for_the_operator_who_founds_once() {
     simulate(1, async |simulation| {
@@ -120,7 +114,8 @@ fn new_hosts_found_no_empty_copy_while_the_old_are_down() {
             cluster.nodes.cut_power(node);
             cluster.hosts[node] = None;
         }
-        sleep(REPLACE_AFTER * 2).await;
+        // Until discovery forgets the old hosts, their number alone keeps a group from being founded.
+        sleep(secs(400)).await;
         let mut served = 0;
         for account in &accounts {
             let outcome = bank.with_timeout(secs(3)).deposit(*account, 0).await;
@@ -135,6 +130,13 @@ fn new_hosts_found_no_empty_copy_while_the_old_are_down() {
         cluster.retire(1).await.unwrap();
         assert_funds_are_whole(&bank).await;
     });
+}
+
+#[test]
+#[should_panic = "Ok(0)"]
+fn second_founding_of_a_shard_is_found() {
+    let _fault = DeliberateFault::FoundsAgain.begin();
+    new_hosts_found_no_empty_copy_while_the_old_are_down();
 }
 
 #[test]

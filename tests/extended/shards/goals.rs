@@ -21,15 +21,15 @@ async fn players(wallet: &ShardedClientOf<Wallet>) -> Vec<String> {
     players
 }
 
-/// Runs `work` while each shard takes ten transfers a second. Returns the longest of them.
+/// Runs `work` while each shard takes ten transfers a second, to all shards in turn. Returns the longest of them.
 async fn longest_call(
     wallet: &ShardedClientOf<Wallet>,
     work: impl Future<Output = ()>,
 ) -> Duration {
     let players = players(wallet).await;
     let longest = Cell::new(Duration::ZERO);
-    let load = players.iter().zip(players.iter().rev()).map(async |(from, to)| {
-        loop {
+    let load = players.iter().enumerate().map(async |(first, from)| {
+        for to in players.iter().cycle().skip(first) {
             let since = Instant::now();
             wallet.transfer(from.clone(), to.clone(), 1).await.unwrap().unwrap();
             longest.set(longest.get().max(since.elapsed()));
@@ -100,6 +100,8 @@ fn median_mail_takes_under_twenty_milliseconds() {
         // The other transfers have one coin.
         let mut delays = Vec::new();
         let measure = async {
+            // A host's first mail to a shard also opens a session there.
+            sleep(secs(4)).await;
             for (shard, to) in (0..).zip(&players) {
                 let from = &players[(shard as usize + 7) % 32];
                 let receiver = wallet.shard(shard).await.unwrap();

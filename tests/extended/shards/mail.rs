@@ -51,6 +51,13 @@ fn handler_that_panics_blocks_only_its_pair_until_it_is_fixed() {
 }
 
 #[test]
+#[should_panic = "right: [883, 1103, 1000]"]
+fn batch_that_overtakes_a_failed_one_is_found() {
+    let _fault = DeliberateFault::OvertakesBatches.begin();
+    handler_that_panics_blocks_only_its_pair_until_it_is_fixed();
+}
+
+#[test]
 fn mail_for_a_shard_that_is_down_does_not_delay_a_stop() {
     simulate(1, async |simulation| {
         let mut cluster = Cluster::founded::<Bank>(simulation, 6).await;

@@ -1,11 +1,14 @@
 //! Sharded services on the simulated network.
 
+mod backup;
 mod calls;
 mod faults;
 mod founding;
 mod goals;
 mod mail;
 mod placement;
+mod split;
+mod types;
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -15,10 +18,12 @@ use mosaik::{
     groups::{ConsensusConfig, GroupKey, Outbox, WithTimeout},
     imbl::OrdMap,
     network::NetworkBuilder,
+    private::DeliberateFault,
     shards::{HostReport, Mail, MailFull, ShardHost, Sharded, ShardedClientOf},
     testing::{Faults, Simulation},
 };
 use mosaik_tests::secs;
+use rand::{SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use tokio::time::{sleep, timeout};
 
 const SHARDS: u32 = 6;
@@ -105,6 +110,12 @@ fn key() -> GroupKey {
     GroupKey::from_secret("shards")
 }
 
+#[track_caller]
+fn assert_fails<T: std::fmt::Debug>(outcome: Result<T, mosaik::shards::Error>, words: &str) {
+    let error = outcome.unwrap_err().to_string();
+    assert!(error.contains(words), "{error}");
+}
+
 async fn within<T>(what: impl IntoFuture<Output = T>) -> T {
     timeout(secs(120), what).await.expect("it takes too long")
 }
@@ -173,6 +184,15 @@ impl Cluster {
     async fn restart(&mut self, node: usize) {
         self.nodes.restart(node).await;
         self.hosts[node] = Some((self.open)(&self.nodes[node]));
+    }
+
+    /// Kills all hosts, and starts three empty ones with this program.
+    async fn replace_hosts<M: Sharded>(&mut self) {
+        for node in 1..self.hosts.len() {
+            self.kill(node);
+        }
+        self.open = |node| node.shards().host::<M>(key());
+        self.add(3).await;
     }
 
     fn report(&self, node: usize) -> HostReport {
@@ -249,7 +269,10 @@ async fn assert_funds_are_whole(bank: &ShardedClientOf<Bank>) {
     let quiet = async {
         loop {
             let states = bank.mail_state().await.unwrap();
-            assert!(states.iter().all(|(disordered, _)| *disordered == 0), "{states:?}");
+            assert!(
+                states.iter().all(|(disordered, _)| *disordered == 0),
+                "mail is lost or repeated: {states:?}"
+            );
             if states.iter().all(|(_, is_empty)| *is_empty) {
                 return;
             }
@@ -257,5 +280,17 @@ async fn assert_funds_are_whole(bank: &ShardedClientOf<Bank>) {
         }
     };
     within(quiet).await;
-    assert_eq!(bank.total().await.unwrap().iter().sum::<u64>(), 1000 * u64::from(SHARDS));
+    let total: u64 = bank.total().await.unwrap().iter().sum();
+    assert_eq!(total, 1000 * u64::from(SHARDS), "mail is lost or repeated");
+}
+
+async fn transfer_for_ever(bank: &ShardedClientOf<Bank>, accounts: &[u32], seed: u64) {
+    let mut random = StdRng::seed_from_u64(seed);
+    let bank = bank.with_timeout(secs(2));
+    loop {
+        let [from, to] = [(); 2].map(|()| *accounts.choose(&mut random).unwrap());
+        // An empty copy would have too few coins. Whether an interrupted transfer counts does not matter.
+        assert!(!matches!(bank.transfer(from, to, 1).await, Ok(Ok(false))));
+        sleep(Duration::from_millis(100)).await;
+    }
 }

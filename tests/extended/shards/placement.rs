@@ -37,8 +37,10 @@ fn added_host_takes_its_share_and_a_retired_one_hands_it_over() {
         assert_funds_are_whole(&bank).await;
 
         // It may not have learned of its last eviction, and stays retired.
+        sleep(REPLACE_AFTER * 2).await;
         cluster.restart(3).await;
         sleep(secs(10)).await;
+        assert!(cluster.report(3).refusal.is_some_and(|why| why.contains("is retired")));
         assert_eq!(memberships(&cluster, 3).await, [""; 0]);
         cluster.restart(3).await;
         assert_eq!(memberships(&cluster, 3).await, [""; 0], "its disk holds no group");
@@ -97,9 +99,36 @@ fn dead_host_is_retired_at_once() {
     simulate(1, async |simulation| {
         let mut cluster = Cluster::founded::<Bank>(simulation, 4).await;
         cluster.kill(2);
-        timeout(REPLACE_AFTER - secs(10), cluster.retire(2)).await.unwrap().unwrap();
+        timeout(REPLACE_AFTER / 2, cluster.retire(2)).await.unwrap().unwrap();
         assert!((0..SHARDS).all(|shard| cluster.holders(shard) == [1, 3, 4]));
     });
+}
+
+#[test]
+fn move_to_a_host_that_dies_costs_no_copy() {
+    simulate(1, async |simulation| {
+        let mut cluster = Cluster::founded::<Bank>(simulation, 3).await;
+        cluster.add(1).await;
+        let is_planned = |host: &HostReport| host.planned.as_ref().is_some_and(|all| all.len() > 1);
+        cluster.until("planned", |hosts| is_planned(&hosts[3])).await;
+        let moving = cluster.report(4).planned.unwrap().pop().unwrap();
+        cluster.kill(4);
+        sleep(secs(10)).await;
+
+        let leader = (1..=3).find(|node| cluster.report(*node).led.contains(&moving)).unwrap();
+        let node = &cluster.nodes[leader];
+        let members = node.inspector().status(node.local().id()).await.unwrap().members;
+        let name = Some(format!("bank/{moving}"));
+        let member = members.into_iter().find(|member| member.declaration.intent == name).unwrap();
+        assert_eq!(member.health.unwrap().tolerated_failures, Some(1), "a copy is lost");
+    });
+}
+
+#[test]
+#[should_panic = "a copy is lost"]
+fn early_eviction_is_found() {
+    let _fault = DeliberateFault::EvictsEarly.begin();
+    move_to_a_host_that_dies_costs_no_copy();
 }
 
 #[test]

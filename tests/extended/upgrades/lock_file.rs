@@ -275,12 +275,16 @@ fn group_gains_commands_and_optional_parameters() {
 }
 
 #[test]
-fn service_keeps_its_shards_and_the_type_of_their_key() {
+fn service_keeps_the_type_of_its_key_and_splits_only_by_a_restore() {
     till!(Four [shards = 4, key = u32] u32 { #[key(_at)] pub fn add(&mut self, _at: u32) {} });
     till!(Eight [shards = 8, key = u32] u32 { #[key(_at)] pub fn add(&mut self, _at: u32) {} });
     till!(WideKey [shards = 4, key = u64] u32 { #[key(_at)] pub fn add(&mut self, _at: u64) {} });
     till!(Noting [shards = 4, key = u32] u32 { #[key(_at)] pub fn add(&mut self, _at: u32, _note: Option<u8>) {} });
-    for other in [list!([Eight]), list!([WideKey]), list!([Till])] {
+    till!(Six [shards = 6, key = u32] u32 { #[key(_at)] pub fn add(&mut self, _at: u32) {} });
+    till!(Whole [] u32 { pub fn add(&mut self, _at: u32) {} });
+    assert_change(&list!([Whole]), &list!([Four]), Rolls("make a backup with --final"));
+    assert_change(&list!([Four]), &list!([Eight]), Rolls("make a backup with --final"));
+    for other in [list!([Six]), list!([WideKey]), list!([Till])] {
         assert_change(&list!([Four]), &other, Refused("would be in the wrong shards"));
     }
     assert_change(&list!([Four]), &list!([Noting]), ANY_ORDER);

@@ -27,10 +27,11 @@ pub(super) fn mail_field(item: &DeriveInput, errors: &mut Errors) -> Option<Memb
     Some(member)
 }
 
-pub(super) fn expand(model: &Model, Sharding { shards, key }: &Sharding) -> TokenStream {
+pub(super) fn expand(model: &Model, Sharding { shards, key, retain }: &Sharding) -> TokenStream {
     let private = model.krate.private();
     let name = &model.item.input.ident;
     let mail = model.mail.iter();
+    let retain = retain.iter();
     let checks = checks(model, shards);
     let outboxes = outbox_methods(model);
 
@@ -40,6 +41,10 @@ pub(super) fn expand(model: &Model, Sharding { shards, key }: &Sharding) -> Toke
         impl #private::shards::ShardedStruct for #name {
             const SHARDS: #private::u32 = #shards;
             type Key = #key;
+            #(
+                const __RETAIN: #private::core::option::Option<fn(&mut Self, &#private::shards::Split<Self>)> =
+                    #private::core::option::Option::Some(#retain);
+            )*
 
             #(
                 fn __mail(&self) -> #private::core::option::Option<&#private::shards::Mail<Self>> {

@@ -169,17 +169,11 @@ fn mail_commands(krate: &CratePath, state: &Ident) -> [Method; 2] {
         (format_ident!("sender"), parse_quote!(#private::u32)),
         (format_ident!("items"), parse_quote!(#private::shards::MailItems<#mail>)),
     ];
-    let delivered =
-        parse_quote!(#private::std::vec::Vec<(#private::u32, #private::shards::MailNumber)>);
-    let delivered = vec![(format_ident!("delivered"), delivered)];
+    let upkeep = vec![(format_ident!("upkeep"), parse_quote!(#private::shards::MailUpkeep))];
 
     [
         Method::generated(format_ident!("__deliver_mail"), format_ident!("__DeliverMail"), batch),
-        Method::generated(
-            format_ident!("__acknowledge_mail"),
-            format_ident!("__AcknowledgeMail"),
-            delivered,
-        ),
+        Method::generated(format_ident!("__keep_up_mail"), format_ident!("__KeepUpMail"), upkeep),
     ]
 }
 

@@ -212,6 +212,9 @@ pub enum Subcommand {
     /// owner, and encrypted if the member has a storage key. The pipe behind - may pause for up to
     /// an hour, as for a passphrase.
     ///
+    /// A sharded service is saved into a new directory, with a file for each shard and a manifest.
+    /// Its mail waits meanwhile.
+    ///
     /// With --node and a directory, the groups are saved one after another, each as NAME.ID.backup.
     /// If one fails, the command goes on with the others, and exits with 1.
     ///
@@ -247,7 +250,16 @@ pub enum Subcommand {
     /// a strict group runs as two copies that both accept writes. `status` then reports a split
     /// until you stop the old members. If their log is shorter, the restored copy wins. In an
     /// elastic group one copy always replaces the other, so the restored state can be lost.
-    Restore(BackupArgs),
+    Restore {
+        #[command(flatten)]
+        args: BackupArgs,
+        /// Found a sharded service from the backup, on at least this many empty hosts
+        ///
+        /// The backup is the directory of a service, or the file of a group without shards. If it
+        /// fails, repeat it; after a host has restarted, empty all data directories first.
+        #[arg(long, conflicts_with = "node", value_parser = clap::value_parser!(u16).range(1..))]
+        hosts: Option<u16>,
+    },
     /// Found a sharded service on its first hosts
     ///
     /// Start the hosts with empty data directories. The command waits for them for --wait, and
@@ -557,10 +569,10 @@ pub struct GroupArgs {
 // The second value is the optional one: with `allow_missing_positional`, no flag could stand between the two.
 #[derive(Debug, clap::Args)]
 pub struct BackupArgs {
-    /// The group or collection: its name, or the first digits of its id. For all groups of --node, a directory
+    /// The group, collection or sharded service: its name, or the first digits of its id. For all groups of --node, a directory
     #[arg(value_name = "GROUP|DIR")]
     first: PathBuf,
-    /// The group's file, or - for standard output or input
+    /// The group's file, or - for standard output or input. For a sharded service, a directory
     #[arg(required_unless_present = "node")]
     file: Option<PathBuf>,
     /// Use this member; without a group, for all its groups

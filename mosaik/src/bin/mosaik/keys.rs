@@ -1,12 +1,13 @@
 //! The keys of groups that the command line gives.
 
-use std::env;
+use std::{collections::BTreeSet, env};
 
 use anyhow::{anyhow, bail};
 use mosaik::{
     GroupKey, UniqueId,
-    inspect::{GroupOverview, InspectError, InspectRefusal, Overview, Survey},
+    inspect::{GroupOverview, InspectError, InspectRefusal, Overview, ShardedOverview, Survey},
     private::command::{group_id, service_id},
+    shards::OperatorKey,
 };
 
 use crate::{args::KeyArgs, files, observer::Observer, output::Output, select};
@@ -63,15 +64,54 @@ impl GroupKeys {
         })
     }
 
-    /// Returns the key of the reported hosts of a service. If none has reported yet, it is the first that is given.
-    pub fn of_service(&self, survey: &Survey, name: &str) -> anyhow::Result<GroupKey> {
+    /// Returns the id of the service whose hosts have reported, and its key. If none has reported yet, the key
+    /// is the first that is given.
+    pub fn of_service(
+        &self,
+        survey: &Survey,
+        name: &str,
+    ) -> anyhow::Result<(UniqueId, OperatorKey)> {
         let hosts = survey.reports().flat_map(|(_, report)| &report.hosts);
-        let ids = Vec::from_iter(hosts.filter(|host| host.name == name).map(|host| host.id));
+        let hosts = Vec::from_iter(hosts.filter(|host| host.name == name));
+        let ids = BTreeSet::from_iter(hosts.iter().map(|host| host.id));
 
-        let mut keys = self.from_files.iter().chain(&self.from_variable).chain([&self.of_node]);
-        match keys.find(|key| ids.is_empty() || ids.contains(&service_id(**key, name))) {
-            Some(key) => Ok(GroupKey::new(*key)),
-            None => bail!("{name} needs the key of its hosts: use --key-file or MOSAIK_GROUP_KEY"),
+        // As for a group, a wrong key in the variable is not passed over.
+        let keys =
+            self.from_files.iter().chain([self.from_variable.as_ref().unwrap_or(&self.of_node)]);
+        let mut keys = keys.map(|key| (service_id(*key, name), GroupKey::new(*key)));
+
+        // No id follows from a rotated key.
+        if let (Some(&id), 1) = (ids.first(), ids.len())
+            && hosts.iter().all(|host| host.has_rotated_keys)
+            && let Some((_, key)) = keys.next()
+        {
+            return Ok((id, OperatorKey::rotated(key, id)));
+        }
+        match keys.find(|(id, _)| ids.is_empty() || ids.contains(id)) {
+            Some((id, key)) => Ok((id, key.into())),
+            None => bail!(
+                "{name} needs the key of its hosts, and none that is given fits: use --key-file or MOSAIK_GROUP_KEY"
+            ),
+        }
+    }
+
+    /// Returns the service of this name whose key is given, if it has one founding.
+    pub fn select_service<'a>(
+        &self,
+        survey: &Survey,
+        overview: &'a Overview,
+        name: &str,
+    ) -> anyhow::Result<(&'a ShardedOverview, OperatorKey)> {
+        let (id, key) = self.of_service(survey, name)?;
+        let service = overview.sharded.iter().find(|service| service.id == id);
+        let service =
+            service.ok_or_else(|| anyhow!("no host of {name} has reported; check the name"))?;
+
+        let foundings = service.hosts.iter().flat_map(|host| &host.report.founding);
+        match BTreeSet::from_iter(foundings).len() {
+            1 => Ok((service, key)),
+            0 => bail!("{name} is not founded or restored yet; see `mosaik status`"),
+            _ => bail!("{name} has been founded more than once; see `mosaik status`"),
         }
     }
 

@@ -7,6 +7,7 @@ mod files;
 mod keys;
 mod observer;
 mod output;
+mod partial_file;
 mod progress;
 mod select;
 mod storage;

@@ -118,6 +118,14 @@ pub fn has_group(overview: &Overview, wanted: &str) -> bool {
         || group(overview, wanted).is_ok()
 }
 
+/// Hosts that wait for the backup of a group do not hide that group.
+pub fn has_service(overview: &Overview, wanted: &str) -> bool {
+    let is_group = overview.groups.iter().any(|group| group.name.as_deref() == Some(wanted));
+    let mut services = overview.sharded.iter().filter(|service| service.name == wanted);
+    services
+        .any(|service| !is_group || service.hosts.iter().any(|host| host.report.founding.is_ok()))
+}
+
 pub fn group<'a>(overview: &'a Overview, wanted: &str) -> anyhow::Result<&'a GroupOverview> {
     let is_distinguished = |group: &&GroupOverview| {
         wanted == format!("{}@{}", name(&group.id, &group.name), group.id.short())
@@ -125,6 +133,11 @@ pub fn group<'a>(overview: &'a Overview, wanted: &str) -> anyhow::Result<&'a Gro
     if let Some(group) = overview.groups.iter().find(is_distinguished) {
         return Ok(group);
     }
+    let is_group = overview.groups.iter().any(|group| group.name.as_deref() == Some(wanted));
+    ensure!(
+        is_group || !has_service(overview, wanted),
+        "{wanted} has shards; name one, such as {wanted}/0"
+    );
 
     one("group", wanted, &overview.groups, |group| (group.id.to_string(), group.name.clone()))
         .map_err(|error| mention_unreported(overview, error))

@@ -16,9 +16,10 @@ use mosaik::{
 use tokio::io::AsyncWriteExt;
 
 use crate::{
-    commands::backup::{PartialFile, confirm_replacing, file_name},
+    commands::backup::{confirm_replacing, file_name},
     files,
     output::{Output, Styled, scaled},
+    partial_file::PartialFile,
     select,
 };
 

@@ -169,6 +169,7 @@ impl StoreSpec<'_> {
             expected_founders: config.expected_founders,
             joins_only: config.joins_only,
             multiplicity: Default::default(),
+            awaited_backup: None,
             snapshot_every: config.snapshot_every,
             has_outbox: self.topics().next().is_some(),
             validators,

@@ -3,7 +3,7 @@
 import { h } from "./dom.js";
 import { UNKNOWN, age, bytesRate, integer, largest, latency, nameOf, rate, shortId, sum } from "./format.js";
 import { search } from "./route.js";
-import { peerName, roleNames, rolesOf, store } from "./store.js";
+import { peerName, plainGroups, roleNames, rolesOf, store } from "./store.js";
 import {
 	badge, errorCount, errorsOf, eventList, groupLeader, groupState, groupVersion, link, nothing, paged, peerBadges,
 	peerLink, sparkline, stateName, table, tolerance,
@@ -95,7 +95,7 @@ function groupList(subjects, title, all) {
 }
 
 export function groupsView() {
-	return groupList("groups", "Group", store.groups);
+	return groupList("groups", "Group", plainGroups());
 }
 
 export function collections() {

@@ -9,7 +9,8 @@ import {
 	catalogView, collections, collectionsView, eventsView, functionsView, groupsView, pipelinesView, streamsView,
 } from "./lists.js";
 import { linkTo, readRoute, route, setQuery } from "./route.js";
-import { connect, peerName, shownRoles, store } from "./store.js";
+import { shardsView } from "./shards.js";
+import { connect, peerName, plainGroups, shownRoles, store } from "./store.js";
 import { startTheme } from "./theme.js";
 import { summary, topologyView } from "./topology.js";
 import { note, showMore } from "./widgets.js";
@@ -25,7 +26,8 @@ const VIEWS = {
 	topology: { title: "Topology", draw: topologyView },
 	catalog: { title: "Catalog", draw: catalogView, items: () => store.peers, hint: "name, id, address, label or role" },
 	streams: { title: "Streams", draw: streamsView, items: () => store.streams, hint: "name or id" },
-	groups: { title: "Groups", draw: groupsView, items: () => store.groups, hint: "name, id, kind or state" },
+	groups: { title: "Groups", draw: groupsView, items: plainGroups, hint: "name, id, kind or state" },
+	shards: { title: "Shards", draw: shardsView, items: () => store.sharded },
 	collections: { title: "Collections", draw: collectionsView, items: collections, hint: "name, id, kind or state" },
 	functions: { title: "Functions", draw: functionsView, items: () => store.functions, hint: "name or id" },
 	pipelines: { title: "Pipelines", draw: pipelinesView, items: () => store.pipelines, hint: "name, source or stage" },
@@ -40,8 +42,8 @@ const panel = byId("panel");
 const searchBox = /** @type {HTMLInputElement} */ (byId("search"));
 
 let isScheduled = false;
-/** The first view when the route was last read. It changes when roles appear or vanish. */
-let firstView = "";
+/** The views when the route was last read. They change when roles or shards appear or vanish. */
+let knownViews = "";
 /**
  * The link that gets the focus back when the panel closes.
  * @type {HTMLElement | null}
@@ -50,7 +52,8 @@ let opener = null;
 
 /** Returns the names of the views that this network has. The first is shown if the URL names none. */
 function viewNames() {
-	return Object.keys(VIEWS).filter((name) => name !== "flow" || shownRoles().length > 0);
+	const lacking = [shownRoles().length === 0 && "flow", store.sharded.length === 0 && "shards"];
+	return Object.keys(VIEWS).filter((name) => !lacking.includes(name));
 }
 
 /** Draws before the next frame, once for any number of changes. A hidden page has no frames. */
@@ -59,7 +62,7 @@ function schedule() {
 	isScheduled = true;
 	requestAnimationFrame(() => {
 		isScheduled = false;
-		if (viewNames()[0] === firstView) draw();
+		if (viewNames().join() === knownViews) draw();
 		else navigate();
 	});
 }
@@ -107,7 +110,7 @@ function navigate() {
 	const before = { ...route };
 	const focused = document.activeElement;
 	readRoute(viewNames());
-	firstView = viewNames()[0];
+	knownViews = viewNames().join();
 	const { title, hint } = VIEWS[route.view];
 	byId("heading").textContent = title;
 	searchBox.hidden = !hint;

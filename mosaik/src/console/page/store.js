@@ -19,11 +19,16 @@ import { compareText, nameOf, shortId } from "./format.js";
  * @typedef {{build: string, is_confirmed: boolean, is_other_build: boolean, differs_at: number | null,
  *   loads: number, recomputed: [number, number] | null, is_closed: boolean, problem: string | null}} Results
  * @typedef {{id: string, name: string | null, title: string, kind: string, is_collection: boolean,
+ *   sharded_service: string | null,
  *   leader: string | null, term: number, committed: number, is_online: boolean,
  *   members: Member[], reported_by: string | null, status: string,
  *   tolerated_failures: number | null, critical_domain: string | null,
  *   reasons: Record<string, string>, upgrade: Upgrade | null,
  *   services: Services | null, results: Record<string, Results>}} Group
+ * @typedef {{peer: string, founding: {Ok?: string, Err?: string}, held: number[], led: number[],
+ *   planned: number[] | null, refusal: string | null, stuck_mail: string[], paused: string | null}} Host
+ * @typedef {{id: string, name: string, shards: (string | null)[], online: number,
+ *   tolerated_failures: number | null, moving: number | null, hosts: Host[]}} Sharded
  * @typedef {{peer: string, returned: number | null, failed: number}} HandlerErrors
  * @typedef {{id: string, name: string | null, handlers: PeerRate[], callers: string[],
  *   errors: HandlerErrors[]}} RemoteFunction
@@ -54,6 +59,7 @@ export const store = {
 	peersById: /** @type {Map<string, Peer>} */ (new Map()),
 	streams: /** @type {Stream[]} */ ([]),
 	groups: /** @type {Group[]} */ ([]),
+	sharded: /** @type {Sharded[]} */ ([]),
 	functions: /** @type {RemoteFunction[]} */ ([]),
 	pipelines: /** @type {Pipeline[]} */ ([]),
 	/** The roles that the program declares, in its order. */
@@ -89,6 +95,9 @@ const receivers = {
 	},
 	groups(groups) {
 		store.groups = sortByName(groups);
+	},
+	sharded(sharded) {
+		store.sharded = sharded;
 	},
 	pipelines(pipelines) {
 		store.pipelines = pipelines;
@@ -167,6 +176,11 @@ export function flowKey({ from, to, kind, name }) {
 /** Returns the declared roles, without the optional ones that no node runs. */
 export function shownRoles() {
 	return store.roles.filter(({ wanted, nodes }) => wanted > 0 || nodes.length > 0);
+}
+
+/** Returns the groups that are no part of a sharded service. */
+export function plainGroups() {
+	return store.groups.filter((group) => !group.sharded_service);
 }
 
 /**

@@ -22,7 +22,8 @@ const RECENT_EVENTS = 8;
 export function topologyView(width) {
 	const drawing = graph(width);
 	const size = Math.max(6, TILE_ROWS * Math.floor(width / TILE_WIDTH));
-	const groups = store.groups.map((group) => ({
+	// A service's shards have their own view, and a tile only while they are down.
+	const groups = store.groups.filter((group) => !group.sharded_service || isDown(group)).map((group) => ({
 		id: group.id,
 		weight: isDown(group) ? Number.MAX_SAFE_INTEGER : group.members.length,
 		draw: () => groupTile(group),

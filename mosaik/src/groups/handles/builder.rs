@@ -213,7 +213,8 @@ impl<'g> GroupBuilder<'g> {
     /// Returns the settings that the groups of a family share, under the family's name and this id.
     pub(crate) fn family_config(self, id: GroupId, name: &str) -> GroupConfig {
         let none = UniqueId::zero();
-        let builder = self.instance(GroupInstance { id, family: name.into() }).with_name(name);
+        let builder =
+            self.instance(GroupInstance { id, family: name.into(), backup: None }).with_name(name);
         builder.into_config::<NoOp>(none, 0, none, LeadershipPreference::Normal)
     }
 
@@ -316,8 +317,14 @@ impl<'g> GroupBuilder<'g> {
         let operators = zone.as_ref().and_then(|zone| zone.operator_validator());
         let zone = zone.map(|zone| zone.label());
 
+        let mut formats = (machine.formats)(version, schema, zone);
+        let awaited_backup = options.instance.as_ref().and_then(|instance| instance.backup.clone());
+        if options.instance.is_some() && awaited_backup.is_none() {
+            formats.earlier.clear();
+        }
+
         let (id, of_type, multiplicity) = match options.instance {
-            Some(GroupInstance { id, family }) => (id, Some(family), Multiplicity::Instance),
+            Some(GroupInstance { id, family, .. }) => (id, Some(family), Multiplicity::Instance),
             None => {
                 let multiplicity =
                     if options.is_family { Multiplicity::Family } else { Multiplicity::Single };
@@ -349,6 +356,7 @@ impl<'g> GroupBuilder<'g> {
             expected_founders: options.expected_founders,
             joins_only: options.joins_only,
             multiplicity,
+            awaited_backup,
             snapshot_every: options.snapshot_every,
             has_outbox: machine.has_outbox,
             validators: options.validators,
@@ -356,7 +364,7 @@ impl<'g> GroupBuilder<'g> {
             client_tickets: options.client_tickets,
             preference,
             schema,
-            formats: Arc::new((machine.formats)(version, schema, zone)),
+            formats: Arc::new(formats),
             upgrade: options.upgrade.unwrap_or(groups.config().upgrade),
             holds_readiness: options.holds_readiness.unwrap_or(true),
             zone,

@@ -6,7 +6,9 @@ use bytes::Bytes;
 
 use super::{builder::log_failed_join, group::Group};
 use crate::{
-    groups::{FailureCause, GroupConfig, Groups, MemberState, NoOp, StorageError, worker},
+    groups::{
+        AwaitedBackup, FailureCause, GroupConfig, Groups, MemberState, NoOp, StorageError, worker,
+    },
     id::{GroupId, PeerId},
 };
 
@@ -16,6 +18,7 @@ pub(crate) struct GroupInstance {
     pub(crate) id: GroupId,
     /// The name by which an operator's settings apply to all instances.
     pub(crate) family: Arc<str>,
+    pub(crate) backup: Option<AwaitedBackup>,
 }
 
 /// A member of a group, as another one knows it.
@@ -65,6 +68,11 @@ impl Groups {
     /// Tells the node's start-up that the program knows these groups, whether it opens them or not.
     pub(crate) fn add_instances(&self, instances: impl IntoIterator<Item = GroupId>) {
         self.0.instances.lock().extend(instances);
+    }
+
+    /// Returns true if the node is to await the restore of a family. Its owner then keeps the node unready.
+    pub(crate) fn take_over_restore(&self, family: &GroupConfig) -> bool {
+        self.named().on_opened(family)
     }
 
     /// Returns true if the disk holds a log of this group.

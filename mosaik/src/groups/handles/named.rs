@@ -46,13 +46,15 @@ impl NamedSettings {
 
     /// Keeps the node unready, and the member's log free of commands, until a named group has a state.
     pub(super) fn await_restore(&self, core: &Arc<MemberState>, readiness: &Readiness) {
-        if self.restore_guards(core.config()).next().is_none() {
+        let config = core.config();
+        let is_named = self.restore_guards(config).next().is_some() && !config.is_instance();
+        if !is_named && config.awaited_backup.is_none() {
             return;
         }
         core.await_restore();
         let empty = readiness.guard();
         empty.set(core.refusal(Access::WeakRead));
-        self.on_opened(core.config());
+        self.on_opened(config);
 
         let member = core.clone();
         core.tasks().spawn("groups.restore", async move {
@@ -61,9 +63,11 @@ impl NamedSettings {
         });
     }
 
-    /// A client counts too: it has nothing to restore, and may share the members' settings.
-    pub(super) fn on_opened(&self, config: &GroupConfig) {
+    /// Returns true if the group is to be restored. A client counts too: it has nothing to restore, and may share
+    /// the members' settings.
+    pub(super) fn on_opened(&self, config: &GroupConfig) -> bool {
         self.restore_guards(config).for_each(|unopened| unopened.set(None));
+        self.restore_guards(config).next().is_some()
     }
 
     fn restore_guards(&self, config: &GroupConfig) -> impl Iterator<Item = &ReadinessGuard> {

@@ -45,6 +45,8 @@ pub struct GroupConfig {
     pub(crate) expected_founders: Option<usize>,
     pub(crate) joins_only: bool,
     pub(crate) multiplicity: Multiplicity,
+    /// Set for an instance that is founded to be restored.
+    pub(crate) awaited_backup: Option<AwaitedBackup>,
     /// `None` unless the program has set it.
     pub(crate) snapshot_every: Option<u64>,
     /// True if the state has an outbox or a topic.
@@ -217,6 +219,17 @@ impl GroupConfig {
     }
 }
 
+/// Changes the encoded state of a backup, in the program's own types. It runs the user's code, and may block.
+pub(crate) type BackupFilter = Arc<dyn Fn(&[u8]) -> Result<bytes::Bytes, String> + Send + Sync>;
+
+/// The way in which an instance takes its backup.
+#[derive(Clone, derive_more::Debug)]
+pub(crate) struct AwaitedBackup {
+    pub(crate) may_migrate: bool,
+    #[debug(skip)]
+    pub(crate) filter: Option<BackupFilter>,
+}
+
 /// The number of groups that a name and a key stand for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Multiplicity {
@@ -225,7 +238,7 @@ pub(crate) enum Multiplicity {
     /// They stand for a family of groups, and none of those is chosen.
     Family,
     /// One group of a family. Its owner places the members and the leader. So a member founds only until
-    /// the group opens, ends when it is removed, and hands no leadership back.
+    /// the group opens, ends when it is removed, and hands no leadership back. It migrates only a backup.
     Instance,
 }
 

@@ -116,9 +116,15 @@ impl Upgrades {
                 formats.set_holds(Vec::new());
                 return UpgradeStep::Wait(None);
             }
-            SwitchDecision::Wait(holds) => {
+            SwitchDecision::Wait(mut holds) => {
+                for hold in &mut holds {
+                    if cx.config().is_instance() && hold.reason == HoldReason::ByHand {
+                        hold.reason = HoldReason::AwaitsOrder;
+                    }
+                }
+
                 self.logged = if active.leads() { holds.clone() } else { Vec::new() };
-                if active.leads() && self.logged != logged {
+                if active.leads() && self.logged != logged && !cx.config().is_instance() {
                     log_holds(cx, &holds);
                 }
                 let has_failed = holds.iter().any(|hold| hold.reason == HoldReason::MigrationFails);

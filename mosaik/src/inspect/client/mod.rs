@@ -4,6 +4,7 @@ mod collection;
 mod link;
 mod operations;
 mod services;
+mod shards;
 mod values;
 
 use std::{net::SocketAddr, time::Duration};
@@ -22,6 +23,7 @@ pub use self::{
     link::{LinkSpeed, Pong},
     operations::{BackupProgress, BackupStage},
     services::{GroupCall, OutboxItems},
+    shards::ServiceBackup,
     values::{TapMode, TappedDatums},
 };
 use super::{

@@ -19,6 +19,7 @@ use crate::{
         protocol::{InspectRequest, InspectResponse, MAX_TAP_ITEMS, operator_proof},
     },
     schema::{DynamicValue, ValueBudget},
+    shards::CallKind,
 };
 
 /// A command or a query for [`Inspector::call_group`].
@@ -41,6 +42,16 @@ impl GroupCall {
     #[must_use]
     pub fn new(method: impl Into<String>, arguments: Vec<DynamicValue>) -> Self {
         Self { method: method.into(), arguments, once: None, timeout: Duration::from_secs(10) }
+    }
+
+    pub(super) fn encode_for(&self, types: &CallTypes) -> Result<(CallKind, bytes::Bytes)> {
+        // Only mosaik calls timers and the handlers of mail.
+        let is_offered = !(types.is_generated && self.method.starts_with("__"));
+        match (self.encode(&types.commands, "execute"), self.encode(&types.queries, "query")) {
+            (Some(command), _) if is_offered => Ok((CallKind::Command, command?)),
+            (None, Some(query)) => Ok((CallKind::Query, query?)),
+            _ => Err(no_such_method(&self.method, types)),
+        }
     }
 
     /// Returns `None` if no method of these types has the name. `whole` names a type without variants.
@@ -119,27 +130,16 @@ impl Inspector {
         key: &GroupKey,
         call: &GroupCall,
     ) -> Result<DynamicValue> {
-        let proof = operator_proof(key, &self.0.local(), &described_by);
-        let request = InspectRequest::CallTypes { group, proof };
-        let (InspectResponse::CallTypes(types), _) =
-            self.request(described_by.into(), request).await?
-        else {
-            return Err(InspectError::malformed());
-        };
-
+        let types = self.call_types(described_by, group, key).await?;
         let client = UntypedClient::new(&self.0.parts.groups, (group, *key), &types, call.timeout);
         let client = client.ok_or_else(InspectError::malformed)?;
 
-        let commands = &types.commands;
-        let queries = &types.queries;
-        let (response, schema) =
-            match (call.encode(commands, "execute"), call.encode(queries, "query")) {
-                (Some(command), _) => {
-                    (client.execute(command?, call.once.as_ref()).await, &commands.response)
-                }
-                (None, Some(query)) => (client.query(query?).await, &queries.response),
-                (None, None) => return Err(no_such_method(&call.method, &types)),
-            };
+        let (response, schema) = match call.encode_for(&types)? {
+            (CallKind::Command, command) => {
+                (client.execute(command, call.once.as_ref()).await, &types.commands.response)
+            }
+            (CallKind::Query, query) => (client.query(query).await, &types.queries.response),
+        };
 
         Ok(match DynamicValue::shown(Some(schema), &response.map_err(InspectError::Call)?) {
             DynamicValue::Object(mut variant) if types.is_generated && variant.len() == 1 => {
@@ -147,6 +147,19 @@ impl Inspector {
             }
             response => response,
         })
+    }
+
+    pub(super) async fn call_types(
+        &self,
+        member: PeerId,
+        group: GroupId,
+        key: &GroupKey,
+    ) -> Result<CallTypes> {
+        let proof = operator_proof(key, &self.0.local(), &member);
+        match self.request(member.into(), InspectRequest::CallTypes { group, proof }).await? {
+            (InspectResponse::CallTypes(types), _) => Ok(*types),
+            _ => Err(InspectError::malformed()),
+        }
     }
 
     /// Returns the cursors of the named subscribers, after a change to that of one name if it is given.

@@ -11,7 +11,7 @@ use super::{UpgradeOverview, by_name};
 use crate::{
     discovery::{Catalog, FAILURE_DOMAIN},
     groups::{ResultsReport, types::majority::majority},
-    id::{GroupId, PeerId},
+    id::{GroupId, PeerId, UniqueId},
     inspect::{MemberReport, ServicesReport, Survey},
     util::fmt::ShortFmtExt,
 };
@@ -31,6 +31,8 @@ pub struct GroupOverview {
     pub kind: String,
     /// True for a collection or a replicated struct.
     pub is_collection: bool,
+    /// The id of the [service](super::ShardedOverview) of which it is a shard or the directory.
+    pub sharded_service: Option<UniqueId>,
     /// Its leader.
     pub leader: Option<PeerId>,
     /// The leader's term.
@@ -415,6 +417,7 @@ impl<'a> GroupReports<'a> {
             id,
             name: reports.find_map(|report| report.declaration.intent.clone()),
             title: String::new(),
+            sharded_service: None,
             kind: best.map_or("group", |report| &report.kind).to_owned(),
             is_collection: best.is_some_and(|report| !report.fields.is_empty()),
             leader: members

@@ -3,6 +3,7 @@
 mod flows;
 mod groups;
 mod roles;
+mod shards;
 mod traffic;
 mod upgrades;
 
@@ -14,6 +15,7 @@ pub use self::{
     flows::{FlowKind, RoleFlow},
     groups::{GroupOverview, GroupStatus, MemberOverview, MemberRole, MemberStatus},
     roles::RoleOverview,
+    shards::{HostOverview, ShardedOverview},
     traffic::{FlowOverview, FunctionOverview, HandlerErrors, PeerRate, StreamOverview},
     upgrades::{GroupVersion, HoldOverview, UpgradeOverview},
 };
@@ -36,6 +38,8 @@ pub struct Overview {
     pub streams: Vec<StreamOverview>,
     /// The groups and collections.
     pub groups: Vec<GroupOverview>,
+    /// The sharded services. Their groups are among `groups`.
+    pub sharded: Vec<ShardedOverview>,
     /// The functions.
     pub functions: Vec<FunctionOverview>,
     /// The pipelines, once for each source.
@@ -101,11 +105,13 @@ impl Inspector {
         let mut peers: Vec<_> = peers.collect();
         peers.sort_by_key(|peer| peer.id);
 
+        let mut groups = groups::groups(&catalog, survey);
         let overview = Overview {
             roles: roles::roles(declared, &peers, survey),
             peers,
             streams: traffic::streams(&catalog, survey),
-            groups: groups::groups(&catalog, survey),
+            sharded: shards::services(&catalog, survey, &mut groups),
+            groups,
             functions: traffic::functions(&catalog, survey),
             pipelines: pipelines(&catalog, survey),
             flows: Vec::new(),

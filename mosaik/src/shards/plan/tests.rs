@@ -120,7 +120,7 @@ fn lost_host_is_replaced_unless_that_crowds_a_domain() {
 }
 
 #[test]
-fn retired_host_gives_all_away_and_is_remembered_until_it_is_lost() {
+fn retired_host_gives_all_away_and_is_remembered_until_the_list_is_full() {
     let plan = first(SIZE, &survey([0, 1, 2, 4], 3));
     let retiring = BTreeSet::from([host(0)]);
     let hosts = HostSurvey { retiring, builds_differ: true, ..survey([0, 1, 2, 4], 3) };
@@ -132,7 +132,13 @@ fn retired_host_gives_all_away_and_is_remembered_until_it_is_lost() {
     assert!(!plan.holds_any(host(0)));
 
     let lost = BTreeSet::from([host(0)]);
-    assert_eq!(plan.next(&HostSurvey { lost, ..survey([1, 2, 4], 3) }).0.hosts.len(), 3);
+    let is_listed = |hosts: HostSurvey| {
+        // Differing builds spare the balancing.
+        let hosts = HostSurvey { lost: lost.clone(), builds_differ: true, ..hosts };
+        plan.next(&hosts).0.hosts.iter().any(|listed| listed.id == host(0))
+    };
+    assert!(is_listed(survey([1, 2, 4], 3)));
+    assert!(!is_listed(survey(1..MAX_HOSTS as u16, 3)));
 }
 
 #[test]

@@ -9,6 +9,7 @@ use super::*;
 use crate::{
     collections::{self, CollectionConfig, Map, Once, Set, UnboundedPriorityQueue, WorkQueue},
     functions::Caller,
+    network::NetworkBuilder,
     pipelines::{End, Pipeline},
     tickets::SharedKey,
 };
@@ -18,10 +19,14 @@ type Handles = Box<dyn Any>;
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-async fn node(network: NetworkId) -> Network {
+fn builder(network: NetworkId) -> NetworkBuilder {
     let discovery = discovery::Config::builder().with_local(false).with_mdns(false);
     let builder = Network::builder(network).offline().bind(([127, 0, 0, 1], 0).into());
-    builder.with_discovery(discovery).build().await.unwrap()
+    builder.with_discovery(discovery)
+}
+
+async fn node(network: NetworkId) -> Network {
+    builder(network).build().await.unwrap()
 }
 
 /// A connection from another network, and a QUIC stream of an unknown kind.
@@ -112,6 +117,23 @@ async fn use_collections(a: &Network, b: &Network) -> Handles {
     ))
 }
 
+#[crate::group_state("counts", quorum = 1, shards = 2, key = u8, crate = crate)]
+#[derive(Clone, Default)]
+struct Counts;
+
+#[crate::group_state(crate = crate)]
+impl Counts {
+    #[key(_key)]
+    pub fn touch(&mut self, _key: u8) {}
+}
+
+/// A host, which needs a data directory.
+async fn use_shards(network: NetworkId) -> Handles {
+    let directory = tempfile::tempdir().unwrap();
+    let node = builder(network).data_dir(directory.path()).build().await.unwrap();
+    Box::new((node.host::<Counts>(), node, directory))
+}
+
 /// The runtime has one thread, so all samplers publish to the recorder of this one.
 #[tokio::test]
 async fn every_metric_of_the_table_is_emitted() {
@@ -127,6 +149,7 @@ async fn every_metric_of_the_table_is_emitted() {
             use_functions(&a, &b),
             use_pipelines(&a, &b),
             use_collections(&a, &b),
+            use_shards(network),
         )
     };
     let _handles = timeout(LIMIT, work).await.expect("the nodes work together");

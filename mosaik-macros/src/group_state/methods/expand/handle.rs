@@ -68,20 +68,10 @@ fn methods(model: &Model, names: &Names, kind: Kind) -> TokenStream {
         .filter(|method| kind == Kind::Query || method.routing.is_none())
         .map(|method| self::method(model, names, method));
 
+    let allowed = super::allowed_in_methods();
     quote! {
         #[automatically_derived]
-        #[allow(
-            dead_code,
-            deprecated,
-            missing_docs,
-            private_bounds,
-            private_interfaces,
-            unreachable_patterns,
-            unreachable_pub,
-            rustdoc::broken_intra_doc_links,
-            clippy::all,
-            clippy::pedantic,
-        )]
+        #allowed
         impl #impl_generics #handle<#state, __L> #bounds {
             #(#methods)*
         }

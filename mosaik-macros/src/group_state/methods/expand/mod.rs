@@ -92,3 +92,21 @@ fn bounded(model: &Model) -> Generics {
     }
     generics
 }
+
+/// The lints of an `impl` block whose methods repeat the user's.
+fn allowed_in_methods() -> TokenStream {
+    quote! {
+        #[allow(
+            dead_code,
+            deprecated,
+            missing_docs,
+            private_bounds,
+            private_interfaces,
+            unreachable_patterns,
+            unreachable_pub,
+            rustdoc::broken_intra_doc_links,
+            clippy::all,
+            clippy::pedantic,
+        )]
+    }
+}

@@ -36,6 +36,8 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
             )
         }
     };
+    let [commands, queries] = [Kind::Command, Kind::Query].map(|kind| routes(model, names, kind));
+    let call = local("call");
 
     quote! {
         #declaration
@@ -43,7 +45,7 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
         #mail_items
 
         #[automatically_derived]
-        #[allow(deprecated, clippy::all, clippy::pedantic)]
+        #[allow(deprecated, unreachable_patterns, clippy::all, clippy::pedantic)]
         impl #private::shards::ShardedMethods for #state {
             type Client = #client<Self>;
             #mail_constants
@@ -51,8 +53,31 @@ pub(super) fn expand(model: &Model, names: &Names) -> TokenStream {
             fn __client(client: #private::shards::ShardedClient<Self>) -> Self::Client {
                 #client(client)
             }
+
+            fn __shard_of_command(#call: &Self::Command) -> #private::core::option::Option<#private::u32> {
+                match #call { #commands }
+            }
+
+            fn __shard_of_query(#call: &Self::Query) -> #private::core::option::Option<#private::u32> {
+                match #call { #queries }
+            }
         }
     }
+}
+
+/// The arms that return the shard of a command or a query.
+fn routes(model: &Model, names: &Names, kind: Kind) -> TokenStream {
+    let private = model.krate.private();
+    let (question, _) = names.pair(kind);
+    let arms = model.of_kind(kind).filter_map(|Method { cfgs, variant, routing, .. }| {
+        let key = &routing.as_ref()?.key;
+        let value = value(key);
+        Some(quote! {
+            #(#cfgs)*
+            #question::#variant { #key: #value, .. } => #private::shards::route::<Self>(#value),
+        })
+    });
+    quote!(#(#arms)* _ => #private::core::option::Option::None,)
 }
 
 /// Generic over the state, as the handle is, so that no impl names a type that may be private.
@@ -117,20 +142,10 @@ fn client_methods(model: &Model, names: &Names, client: &Ident) -> TokenStream {
         keyless.iter().map(|method| &method.name),
     );
 
+    let allowed = super::allowed_in_methods();
     quote! {
         #[automatically_derived]
-        #[allow(
-            dead_code,
-            deprecated,
-            missing_docs,
-            private_bounds,
-            private_interfaces,
-            unreachable_patterns,
-            unreachable_pub,
-            rustdoc::broken_intra_doc_links,
-            clippy::all,
-            clippy::pedantic,
-        )]
+        #allowed
         impl #client<#state> {
             #(#methods)*
         }
@@ -277,12 +292,12 @@ fn mail_commands(model: &Model, mail: &Ident) -> TokenStream {
                 #private::shards::deliver(self, #sender, #items, #context);
             }
 
-            fn __acknowledge_mail(
+            fn __keep_up_mail(
                 &mut self,
-                #items: #private::std::vec::Vec<(#private::u32, #private::shards::MailNumber)>,
-                _: &#private::groups::ApplyContext,
+                #items: #private::shards::MailUpkeep,
+                #context: &#private::groups::ApplyContext,
             ) {
-                #private::shards::acknowledge(self, #items);
+                #private::shards::upkeep(self, #items, #context);
             }
 
             #(#refusals)*
@@ -315,7 +330,7 @@ fn mail_methods(model: &Model, names: &Names, mail: &Ident) -> TokenStream {
             #private::core::option::Option::Some(#private::shards::MailMethods {
                 handle: |#state, #item, #context| match #item { #(#arms)* },
                 deliver: |#sender, #item| #command::__DeliverMail { sender: #sender, items: #item },
-                acknowledge: |#item| #command::__AcknowledgeMail { delivered: #item },
+                upkeep: |#item| #command::__KeepUpMail { upkeep: #item },
             });
     }
 }

@@ -1,6 +1,7 @@
 //! `backup` and `restore`.
 
 use std::{
+    collections::BTreeSet,
     fs,
     io::{self, IsTerminal},
     path::{Path, PathBuf},
@@ -16,16 +17,18 @@ use mosaik::{
 };
 use serde_json::{Value, json};
 use tokio::{
-    fs::{File, OpenOptions},
+    fs::File,
     io::{AsyncRead, AsyncWrite},
     time::{Instant, sleep},
 };
 
+use super::shards;
 use crate::{
     args::BackupArgs,
     keys::GroupKeys,
     observer::Observer,
     output::{Output, list, scaled},
+    partial_file::PartialFile,
     progress::ProgressLine,
     select,
 };
@@ -54,7 +57,21 @@ pub async fn backup(
     let consistency = if is_local { Consistency::Weak } else { Consistency::Strong };
 
     if let Some(group) = &args.group() {
+        if select::has_service(&run.overview, group) {
+            ensure!(
+                !is_local && run.node.is_none(),
+                "the shards of {group} are saved together, by their leaders; leave --local and --node out"
+            );
+            let (_, key) = run.keys.of_service(&run.survey, group)?;
+            return shards::backup(observer, group, key, &args.path(), is_final, out).await;
+        }
+
         let group = run.keys.select(&run.overview, group)?;
+        ensure!(
+            group.sharded_service.is_none(),
+            "{} is one shard, and cannot be restored alone; name its service",
+            group.title
+        );
         confirm_replacing([&args.path()], out).await?;
         if is_final {
             run.confirm_freeze(&[(group, args.path())]).await?;
@@ -98,6 +115,14 @@ pub async fn backup(
 
 pub async fn restore(observer: &Observer, args: &BackupArgs, out: &Output) -> anyhow::Result<()> {
     let mut run = BackupRun::start(observer, args, out).await?;
+    if let Some(name) = args.group() {
+        let is_service = select::has_service(&run.overview, &name)
+            || args.path().join(shards::MANIFEST).exists();
+        ensure!(
+            !is_service,
+            "a sharded service is founded from its backup; add --hosts with their number"
+        );
+    }
 
     // The members have often just started.
     let deadline = Instant::now() + observer.wait;
@@ -172,9 +197,17 @@ impl<'a> BackupRun<'a> {
         };
 
         let mut groups = Vec::new();
+        let mut services = BTreeSet::new();
         for group in &self.overview.groups {
             let Some(report) = select::report(&self.survey, &node, group) else { continue };
-            if report.declaration.zone.is_some() && !of_node.attestation.is_confidential {
+            if let Some(service) = self
+                .overview
+                .sharded
+                .iter()
+                .find(|service| group.sharded_service == Some(service.id))
+            {
+                services.insert(&service.name);
+            } else if report.declaration.zone.is_some() && !of_node.attestation.is_confidential {
                 self.out.note(format_args!(
                     "{} is left out: a trust zone has no backups, except on confidential nodes",
                     group.title
@@ -184,7 +217,11 @@ impl<'a> BackupRun<'a> {
             }
         }
 
-        ensure!(!groups.is_empty(), "{title} has no group");
+        for name in services {
+            self.out
+                .note(format_args!("{name} is left out: its shards fit only together, so name it"));
+        }
+        ensure!(!groups.is_empty(), "{title} has no group to save or restore in this way");
         Ok(groups)
     }
 
@@ -300,6 +337,7 @@ impl<'a> BackupRun<'a> {
     async fn load(&self, group: &GroupOverview, path: &Path) -> anyhow::Result<Value> {
         let name = &group.title;
         let loading = async {
+            ensure!(group.sharded_service.is_none(), "it is one shard; restore its whole service");
             let (mut reader, size): (Box<dyn AsyncRead + Unpin>, _) = if is_standard(path) {
                 (Box::new(tokio::io::stdin()), None)
             } else {
@@ -471,41 +509,4 @@ fn backups_in(directory: &Path) -> io::Result<Vec<String>> {
     names.retain(|name| name.ends_with(EXTENSION));
     names.sort();
     Ok(names)
-}
-
-/// A file that takes its name only when it is complete, and is otherwise deleted.
-pub struct PartialFile {
-    pub file: File,
-    path: PathBuf,
-}
-
-impl PartialFile {
-    pub async fn create(target: &Path) -> io::Result<Self> {
-        let mut path = target.as_os_str().to_owned();
-        path.push(format!(".{}.partial", std::process::id()));
-        let mut options = OpenOptions::new();
-        #[cfg(unix)]
-        options.mode(0o600);
-
-        Ok(Self {
-            file: options.write(true).create_new(true).open(&path).await?,
-            path: path.into(),
-        })
-    }
-
-    /// Syncs and renames the file, and returns its size.
-    pub async fn finish(self, target: &Path) -> io::Result<u64> {
-        self.file.sync_all().await?;
-        fs::rename(&self.path, target)?;
-        #[cfg(unix)]
-        fs::File::open(std::path::absolute(target)?.parent().unwrap_or(target))?.sync_all()?;
-        Ok(self.file.metadata().await?.len())
-    }
-}
-
-impl Drop for PartialFile {
-    fn drop(&mut self) {
-        // It is gone if it was renamed.
-        let _ = fs::remove_file(&self.path);
-    }
 }

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, bail, ensure};
 use mosaik::{
-    futures::TryStreamExt,
+    futures::{StreamExt, TryStreamExt, stream},
     groups::GroupKey,
     inspect::{
-        DynamicValue, FunctionOverview, GroupCall, GroupOverview, InspectError, PeerRate, Survey,
+        DynamicValue, FunctionOverview, GroupCall, GroupOverview, InspectError, Overview, PeerRate,
+        Survey,
     },
 };
 
@@ -28,16 +29,22 @@ pub async fn run(
         (candidate.id.to_string(), candidate.name.clone())
     });
 
-    if found.is_err() && select::has_group(&overview, function) {
+    let is_service = select::has_service(&overview, function);
+    if found.is_err() && (is_service || select::has_group(&overview, function)) {
         let keys = GroupKeys::read(observer, keys, out)?;
-        let group = keys.select(&overview, function)?;
-        ensure!(!group.is_collection, "{function} is a collection; use `get`, `put` and `del`");
+        let group = (!is_service).then(|| keys.select(&overview, function)).transpose()?;
+        let is_collection = group.is_some_and(|group| group.is_collection);
+        ensure!(!is_collection, "{function} is a collection; use `get`, `put` and `del`");
         let (method, arguments) = arguments.split_first().context("name a method of the group")?;
         let mut call = GroupCall::new(method, values(arguments)?);
         call.once = once.map(Into::into);
         call.timeout = observer.wait;
 
-        return call_group(observer, &survey, group, &keys, &call, out).await;
+        let response = match group {
+            Some(group) => call_group(observer, &survey, group, &keys, &call).await?,
+            None => call_service(observer, (&survey, &overview), function, &keys, &call).await?,
+        };
+        return Ok(out.either(&response, || out.line(&response))?);
     }
 
     let found = found?;
@@ -104,12 +111,41 @@ async fn call_group(
     group: &GroupOverview,
     keys: &GroupKeys,
     call: &GroupCall,
-    out: &Output,
-) -> anyhow::Result<()> {
+) -> anyhow::Result<DynamicValue> {
     let member = select::operated_member(observer, survey, group, None)?;
     let inspector = observer.inspector();
     let request =
         async |key| inspector.call_group(member, group.id, &GroupKey::new(key), call).await;
-    let response = keys.try_each(group, request).await?;
-    Ok(out.either(&response, || out.line(&response))?)
+    keys.try_each(group, request).await
+}
+
+/// Calls the shard of the call's key. A query without one returns the list of all shards' results.
+async fn call_service(
+    observer: &Observer,
+    (survey, overview): (&Survey, &Overview),
+    name: &str,
+    keys: &GroupKeys,
+    call: &GroupCall,
+) -> anyhow::Result<DynamicValue> {
+    let (service, key) = keys.select_service(survey, overview, name)?;
+    let group_of = |shard: usize| {
+        let id = service.shards.get(shard).copied().flatten();
+        let group = overview.groups.iter().find(|group| Some(group.id) == id);
+        group.with_context(|| format!("no host of {name}/{shard} has reported"))
+    };
+    let call_shard = async |shard| {
+        let response = call_group(observer, survey, group_of(shard)?, keys, call).await;
+        response.with_context(|| format!("the call of {name}/{shard} has failed"))
+    };
+
+    let shards = 0..service.shards.len();
+    let mut groups = shards.clone().filter_map(|shard| group_of(shard).ok());
+    let described = groups.find_map(|group| Some((group.leader?, group.id)));
+    let described = described
+        .with_context(|| format!("no shard of {name} has a leader; see `mosaik status`"))?;
+
+    match observer.inspector().shard_of_call(name, described, key, call).await? {
+        Some(shard) => call_shard(shard as usize).await,
+        None => Ok(DynamicValue::List(stream::iter(shards).then(call_shard).try_collect().await?)),
+    }
 }

@@ -54,7 +54,7 @@ pub async fn run(observer: &Observer, name: &str, out: &Output) -> anyhow::Resul
             group.status, group.term, group.committed
         );
         declaration(&group.kind, &report.declaration, &state, out)?;
-        out.parts([Tone::Dim.of("  tolerates "), groups::tolerance(group)])?;
+        out.parts([Tone::Dim.of("  tolerates "), groups::tolerance(group.tolerated_failures)])?;
         fields(report, out)?;
         if let Some(upgrade) = &group.upgrade {
             detail("agreed", &upgrade.agreed.to_string(), out)?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, ensure};
 use mosaik::{
     GroupId, GroupKey, PeerId,
-    groups::{KeptResponses, MemberRefusal, ResultsReport},
+    groups::{MemberRefusal, ResultsReport},
     inspect::{
         GroupOverview, GroupStatus, InspectError, Inspector, MemberOverview, MemberRole,
         MemberStatus, Survey, UpgradeOverview,
@@ -16,7 +16,12 @@ use mosaik::{
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
-use super::{members, upgrade};
+use super::{
+    members,
+    scrub::{KEYS_ARE_KEPT, ensure_scrubbed, kept_responses},
+    service::ServiceRun,
+    upgrade,
+};
 use crate::{
     args::GroupCommand,
     keys::GroupKeys,
@@ -80,7 +85,7 @@ fn rows(observer: &Observer, group: &GroupOverview) -> Vec<Vec<Styled>> {
         }),
         agreed
             .map_or("-".into(), |version| format!("{} ({})", version.number, version.types).into()),
-        tolerance(group),
+        tolerance(group.tolerated_failures),
     ];
 
     let blank = vec![Styled::from(""); about.len()];
@@ -102,8 +107,8 @@ pub fn status(group: &GroupOverview) -> Styled {
 }
 
 /// Returns the number of further failures that a group tolerates.
-pub fn tolerance(group: &GroupOverview) -> Styled {
-    match group.tolerated_failures {
+pub fn tolerance(failures: Option<usize>) -> Styled {
+    match failures {
         None => "-".into(),
         Some(0) => Tone::Warning.of("no failure"),
         Some(1) => "1 failure".into(),
@@ -182,7 +187,26 @@ pub async fn change(observer: &Observer, change: GroupCommand, out: &Output) -> 
     let keys = GroupKeys::read(observer, &args.keys, out)?;
     let survey = observer.survey().await;
     let overview = observer.overview_with_notes(&survey, out);
+    if matches!(change, Upgrade(_) | Resume(_) | Scrub { .. } | Evict { .. })
+        && select::has_service(&overview, &args.group)
+    {
+        let (service, _) = keys.select_service(&survey, &overview, &args.group)?;
+        let run = ServiceRun {
+            observer,
+            survey: &survey,
+            overview: &overview,
+            service,
+            keys: &keys,
+            out,
+        };
+        return run.change(&change).await;
+    }
     let group = keys.select(&overview, &args.group)?;
+    ensure!(
+        group.sharded_service.is_none() || !matches!(change, Upgrade(_)),
+        "{} switches together with the other shards; name its service",
+        group.title
+    );
 
     let name = group.title.clone();
     let run = ChangeRun { observer, survey: &survey, group, name, keys: &keys, out };
@@ -282,7 +306,7 @@ impl ChangeRun<'_> {
             .await?;
 
         let inspector = observer.inspector();
-        let kept = if forget_keys { KeptResponses::Forget } else { KeptResponses::Keep };
+        let kept = kept_responses(forget_keys);
         let scrub = async |key| inspector.scrub(member, group.id, &GroupKey::new(key), kept).await;
         let report =
             keys.try_each(group, scrub).await.with_context(|| format!("{name} is not scrubbed"))?;
@@ -291,14 +315,9 @@ impl ChangeRun<'_> {
             out.line(format_args!("{name} is scrubbed on {} members", report.scrubbed.len()))
         })?;
         if !forget_keys {
-            out.note("the responses that `once` keeps are not erased; --forget-keys does that");
+            out.note(KEYS_ARE_KEPT);
         }
-
-        let pending = list(
-            report.pending.iter().map(|(peer, why)| format!("{} ({why})", observer.title(peer))),
-        );
-        ensure!(pending.is_empty(), "these members scrub as soon as they can: {pending}");
-        Ok(())
+        ensure_scrubbed(observer, &report)
     }
 
     async fn resume(&self) -> anyhow::Result<(Value, String)> {
@@ -394,9 +413,13 @@ fn risk_of_recovery(observer: &Observer, group: &GroupOverview) -> String {
         .iter()
         .filter(|member| member.role.votes() && member.status != MemberStatus::Offline);
     let missing = list(missing.map(|member| observer.title(&member.peer)));
+    let mail = match group.sharded_service {
+        Some(_) => ". Mail to it may be lost, and mail from it may lack its cause",
+        None => "",
+    };
     format!(
         "{} goes on without {}, and loses the writes that only they hold. If they still run, the \
-        writes of one side are lost later",
+        writes of one side are lost later{mail}",
         group.title,
         if missing.is_empty() { "its missing voters" } else { &missing },
     )

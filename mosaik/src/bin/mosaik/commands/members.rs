@@ -1,12 +1,14 @@
 //! `remove` and `may-stop`.
 
-use std::process::ExitCode;
+use std::{collections::BTreeMap, process::ExitCode};
 
 use anyhow::{Context, bail, ensure};
 use mosaik::{
     GroupKey, PeerId,
     groups::{Quorum, Storage},
-    inspect::{GroupOverview, MemberOverview, MemberRole, MemberStatus, Overview, Survey},
+    inspect::{
+        GroupOverview, MemberOverview, MemberRole, MemberStatus, Overview, ShardedOverview, Survey,
+    },
     private::command::majority,
 };
 use serde_json::json;
@@ -15,7 +17,7 @@ use crate::{
     args::KeyArgs,
     keys::GroupKeys,
     observer::Observer,
-    output::{Output, Tone, list},
+    output::{Output, Styled, Tone, list},
     select,
 };
 
@@ -69,6 +71,14 @@ pub async fn remove(
     groups.retain(|(_, member)| {
         !matches!(member.role, MemberRole::Joining | MemberRole::Evicted | MemberRole::None)
     });
+
+    // An eviction alone would make no new copy.
+    let is_hosted = |service: &&ShardedOverview| {
+        groups.iter().any(|(group, _)| group.sharded_service == Some(service.id))
+    };
+    if let Some(ShardedOverview { name, .. }) = overview.sharded.iter().find(is_hosted) {
+        bail!("{title} holds shards; run `mosaik retire {name} {}` first", peer.fmt_short());
+    }
     if groups.is_empty() {
         return Ok(
             out.either(&json!([]), || out.line(format_args!("{title} is a member of no group")))?
@@ -116,17 +126,38 @@ pub async fn may_stop(observer: &Observer, peer: &str, out: &Output) -> anyhow::
     let mut rows = Vec::new();
     let mut values = Vec::new();
     let mut may_stop = true;
+    // For each service, the number of its groups here, and the reasons of those that need the node.
+    let mut services = BTreeMap::<_, (usize, Vec<String>)>::new();
     for (group, member) in groups_of(&overview, peer) {
         let name = select::name(&group.id, &group.name);
         let outcome = without(group, member, &overview, &survey);
         let keeps_quorum = outcome.is_ok();
         let text = outcome.unwrap_or_else(|error| error.to_string());
-        let verdict = if keeps_quorum { Tone::Good.of("yes") } else { Tone::Bad.of("no") };
-        rows.push(vec![Tone::Bold.of(&group.title), verdict, (&text).into()]);
+        match group.sharded_service {
+            Some(service) => {
+                let (count, reasons) = services.entry(service).or_default();
+                *count += 1;
+                reasons.extend((!keeps_quorum).then(|| format!("{}: {text}", group.title)));
+            }
+            None => {
+                rows.push(vec![Tone::Bold.of(&group.title), verdict(keeps_quorum), (&text).into()])
+            }
+        }
         values.push(
             json!({ "group": group.id, "name": name, "keeps_quorum": keeps_quorum, "text": text }),
         );
         may_stop &= keeps_quorum;
+    }
+
+    for service in &overview.sharded {
+        let Some((count, reasons)) = services.get(&service.id) else { continue };
+        let text = match reasons.first() {
+            Some(first) => {
+                format!("{} of the node's {count} groups need it, such as {first}", reasons.len())
+            }
+            None => format!("the node's {count} groups keep their quorum"),
+        };
+        rows.push(vec![Tone::Bold.of(&service.name), verdict(reasons.is_empty()), text.into()]);
     }
 
     let mut roles = Vec::new();
@@ -134,17 +165,16 @@ pub async fn may_stop(observer: &Observer, peer: &str, out: &Output) -> anyhow::
         let others = role.ready.iter().filter(|other| **other != peer).count();
         // A role that wants one node could never be rolled out otherwise.
         let is_needed = others == 0 && role.wanted > 1 && role.ready.contains(&peer);
-        let (verdict, text) = match is_needed {
-            true => {
-                (Tone::Bad.of("no"), "the node is its last ready one; start another first".into())
-            }
-            false => (
-                Tone::Good.of("yes"),
-                format!("{others} other nodes are ready, and it wants {}", role.wanted),
-            ),
+        let text = match is_needed {
+            true => "the node is its last ready one; start another first".into(),
+            false => format!("{others} other nodes are ready, and it wants {}", role.wanted),
         };
 
-        rows.push(vec![Tone::Bold.of(format_args!("role {}", role.name)), verdict, (&text).into()]);
+        rows.push(vec![
+            Tone::Bold.of(format_args!("role {}", role.name)),
+            verdict(!is_needed),
+            (&text).into(),
+        ]);
         roles.push(json!({ "name": role.name, "may_stop": !is_needed, "text": text }));
         may_stop &= !is_needed;
     }
@@ -156,6 +186,10 @@ pub async fn may_stop(observer: &Observer, peer: &str, out: &Output) -> anyhow::
         out.line(format_args!("{} {verdict}", observer.title(&peer)))
     })?;
     Ok(if may_stop { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn verdict(may_stop: bool) -> Styled {
+    if may_stop { Tone::Good.of("yes") } else { Tone::Bad.of("no") }
 }
 
 /// Says why a group keeps its quorum after an orderly stop of this member, or fails with the reason

@@ -12,6 +12,8 @@ mod members;
 mod outbox;
 mod peers;
 pub mod policy;
+mod scrub;
+mod service;
 mod shards;
 mod status;
 mod streams;
@@ -68,7 +70,10 @@ pub async fn run(
         Subcommand::Backup { args, local, is_final } => {
             backup::backup(observer, &args, local, is_final, out).await
         }
-        Subcommand::Restore(args) => backup::restore(observer, &args, out).await,
+        Subcommand::Restore { args, hosts: None } => backup::restore(observer, &args, out).await,
+        Subcommand::Restore { args, hosts: Some(hosts) } => {
+            shards::restore(observer, &args, hosts.into(), out).await
+        }
         Subcommand::Found { service, hosts, keys } => {
             shards::found(observer, &service, hosts.into(), &keys, out).await
         }

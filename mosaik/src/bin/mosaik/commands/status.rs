@@ -5,7 +5,7 @@ use std::{io, process::ExitCode};
 use anyhow::ensure;
 use mosaik::inspect::{
     GroupOverview, GroupStatus, MemberOverview, MemberRole, MemberStatus, PipelineOverview,
-    RoleOverview,
+    RoleOverview, ShardedOverview,
 };
 use serde_json::json;
 
@@ -50,12 +50,12 @@ pub async fn run(observer: &Observer, out: &Output) -> anyhow::Result<ExitCode> 
     all.sort_by_key(|group| {
         (group.status == GroupStatus::Online, !lacks_member(group), group.tolerated_failures)
     });
-    let online = all.iter().filter(|group| group.status == GroupStatus::Online).count();
 
-    let value = json!({ "status": verdict, "peers": overview.peers, "roles": overview.roles, "groups": all, "pipelines": overview.pipelines, "findings": findings });
+    let value = json!({ "status": verdict, "peers": overview.peers, "roles": overview.roles, "groups": all, "sharded": overview.sharded, "pipelines": overview.pipelines, "findings": findings });
     out.either(&value, || {
         let nodes = overview.peers.len();
         let count = all.len();
+        let online = all.iter().filter(|group| group.status == GroupStatus::Online).count();
         let unready = if unready > 0 { format!(", {unready} not ready") } else { String::new() };
         let counts = format!(
             ": {responding} of {nodes} nodes report{unready}; {online} of {count} groups online"
@@ -71,11 +71,18 @@ pub async fn run(observer: &Observer, out: &Output) -> anyhow::Result<ExitCode> 
             out.table(&["role", "ready", "wanted"], overview.roles.iter().map(role_row).collect())?;
         }
 
-        if count > 0 {
+        if !overview.sharded.is_empty() {
+            let rows = overview.sharded.iter().map(service_row).collect();
+            out.table(&["service", "shards online", "hosts", "moving", "tolerates"], rows)?;
+        }
+
+        // The service's row stands for the shards that work.
+        all.retain(|group| group.sharded_service.is_none() || group.status != GroupStatus::Online);
+        if !all.is_empty() {
             let rows = all.iter().take(MAX_ROWS).map(|group| row(observer, group));
             out.table(&["group", "state", "leader", "voters online", "tolerates"], rows.collect())?;
         }
-        print_rest(count.saturating_sub(MAX_ROWS), "groups", out)?;
+        print_rest(all.len().saturating_sub(MAX_ROWS), "groups", out)?;
 
         if !overview.pipelines.is_empty() {
             let rows = overview
@@ -101,7 +108,20 @@ fn row(observer: &Observer, group: &GroupOverview) -> Vec<Styled> {
         groups::status(group),
         group.leader.map_or("-".into(), |leader| observer.title(&leader)).into(),
         format!("{} of {}", group.members.iter().filter(is_up).count(), group.votes).into(),
-        groups::tolerance(group),
+        groups::tolerance(group.tolerated_failures),
+    ]
+}
+
+fn service_row(service: &ShardedOverview) -> Vec<Styled> {
+    let (online, count) = (service.online, service.shards.len());
+    let tone = if online == count { Tone::Good } else { Tone::Bad };
+    let hosts = service.hosts.iter().filter(|host| host.report.refusal.is_none()).count();
+    vec![
+        Tone::Bold.of(&service.name),
+        tone.of(format_args!("{online} of {count}")),
+        Tone::Plain.of(hosts),
+        service.moving.map_or("-".into(), |moving| Tone::Plain.of(moving)),
+        groups::tolerance(service.tolerated_failures),
     ]
 }
 
@@ -128,6 +148,7 @@ fn print_rest(more: usize, command: &str, out: &Output) -> io::Result<()> {
 /// Returns true if the group is not known to be online, a member is not online, or the vote of an evicted one is not replaced yet.
 fn lacks_member(group: &GroupOverview) -> bool {
     let is_amiss = |member: &MemberOverview| match member.status {
+        _ if doctor::is_moving(group, member) => false,
         MemberStatus::Online | MemberStatus::Unknown => member.role == MemberRole::Evicted,
         MemberStatus::Unreachable => member.is_missing(),
         _ => true,

@@ -22,7 +22,7 @@ use mosaik::{
 };
 use serde::Serialize;
 
-pub use self::settings::health;
+pub use self::{settings::health, shards::is_moving};
 use crate::{
     args::AccessArgs,
     observer::Observer,

@@ -42,6 +42,7 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
 
     let all = all.chain(checks.upgrades()).chain(tolerated.map(|text| Finding::ok("quorum", text)));
     all.chain(super::attestation::check(observer, survey))
+        .chain(super::shards::check(observer, survey, &checks.overview))
         .chain(super::roles::check(&checks.overview.roles))
         .chain(super::pipelines::check(observer, &checks.overview.pipelines))
         .chain(super::time::check(observer, survey))
@@ -66,7 +67,7 @@ pub fn health(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     // `status` shows only the first findings, and a refusal is the cause of those about groups.
     super::attestation::check(observer, survey)
         .into_iter()
-        .chain(super::shards::check(observer, survey))
+        .chain(super::shards::check(observer, survey, &checks.overview))
         .chain(checks.groups())
         .chain(super::roles::check(&checks.overview.roles))
         .chain(super::pipelines::check(observer, &checks.overview.pipelines))
@@ -354,6 +355,18 @@ impl SettingsCheck<'_> {
         let leaders = self
             .members()
             .filter(|(peer, member)| member.is_online && member.leader == Some(*peer));
+        let leaders = Vec::from_iter(leaders);
+
+        // Reports are made at different moments, and leadership may have passed on between two.
+        let has_successor = |(peer, member): &(PeerId, &MemberReport)| {
+            leaders.iter().any(|(other, theirs)| {
+                theirs.declaration.id == member.declaration.id
+                    && theirs.term > member.term
+                    && theirs.voters.contains(peer)
+                    && member.voters.contains(other)
+            })
+        };
+        let leaders = leaders.iter().copied().filter(|leader| !has_successor(leader));
         let leaders = leaders.map(|(peer, member)| (member.declaration.id, peer.to_string(), peer));
 
         let mut findings = Vec::new();
@@ -461,7 +474,7 @@ impl SettingsCheck<'_> {
 
         let operation = |peer| Some(&select::report(self.survey, &peer, group)?.operation);
         let refusal = group.reported_by.and_then(|peer| operation(peer)?.refusal);
-        if let Some(refusal @ MemberRefusal::Frozen) = refusal {
+        if let (Some(refusal @ MemberRefusal::Frozen), None) = (refusal, group.sharded_service) {
             let advice =
                 format!("restore that backup elsewhere, or run `mosaik groups resume {name}`");
             findings.push(Finding::problem(CHECK, format!("{name} {refusal}"), advice));
@@ -488,6 +501,7 @@ impl SettingsCheck<'_> {
             let is_ready = peers.any(|peer| peer.id == member.peer && peer.unready.is_empty());
             if group.is_online
                 && is_ready
+                && !super::is_moving(group, member)
                 && let Some(reason) = group.reasons.get(&member.peer)
             {
                 let text =
@@ -498,9 +512,14 @@ impl SettingsCheck<'_> {
         findings
     }
 
+    /// Returns the groups that are no part of a sharded service.
+    fn plain_groups(&self) -> impl Iterator<Item = &GroupOverview> {
+        self.overview.groups.iter().filter(|group| group.sharded_service.is_none())
+    }
+
     /// Notes each group that waits for its switch.
     fn upgrades(&self) -> impl Iterator<Item = Finding> {
-        self.overview.groups.iter().filter_map(|group| {
+        self.plain_groups().filter_map(|group| {
             let upgrade = group.upgrade.as_ref().filter(|upgrade| !upgrade.holds.is_empty())?;
             let name = &group.title;
             let holds = self.observer.holds(&upgrade.holds);
@@ -573,16 +592,9 @@ impl SettingsCheck<'_> {
             })
         });
 
-        self.overview
-            .groups
-            .iter()
+        self.plain_groups()
             .filter_map(|group| self.redundancy(group))
-            .chain(
-                self.overview
-                    .groups
-                    .iter()
-                    .filter_map(|group| critical_domain(self.observer, group)),
-            )
+            .chain(self.plain_groups().filter_map(|group| critical_domain(self.observer, group)))
             .chain(findings)
             .chain(outages)
             .collect()

@@ -1,27 +1,102 @@
-//! Lists the sharded services that are not founded, are founded twice, move, or hold mail back.
+//! Checks each sharded service as a whole: its founding, hosts, moves, mail and types.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
-use mosaik::{PeerId, UniqueId, inspect::Survey, shards::HostReport};
+use mosaik::{
+    groups::MemberRefusal,
+    inspect::{
+        GroupOverview, MemberOverview, MemberRole, MemberStatus, Overview, ShardedOverview, Survey,
+    },
+};
 
 use super::Finding;
-use crate::{observer::Observer, output::list};
+use crate::{observer::Observer, output::list, select};
 
 const CHECK: &str = "shards";
 
-pub fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
-    let mut services = BTreeMap::<UniqueId, Vec<(PeerId, &HostReport)>>::new();
-    for (peer, report) in survey.reports() {
-        report
-            .hosts
-            .iter()
-            .for_each(|host| services.entry(host.id).or_default().push((peer, host)));
-    }
-    services.values().flat_map(|hosts| check_service(observer, hosts)).collect()
+pub fn check(observer: &Observer, survey: &Survey, overview: &Overview) -> Vec<Finding> {
+    let check_one = |service: &ShardedOverview| {
+        let groups =
+            overview.groups.iter().filter(|group| group.sharded_service == Some(service.id));
+        let groups = Vec::from_iter(groups);
+        [check_hosts(observer, service), check_groups(observer, survey, service, &groups)]
+    };
+    overview.sharded.iter().flat_map(check_one).flatten().collect()
 }
 
-fn check_service(observer: &Observer, hosts: &[(PeerId, &HostReport)]) -> Vec<Finding> {
-    let name = &hosts[0].1.name;
+/// Returns true for a shard's copy that is on its way to a host, or away from it.
+pub fn is_moving(group: &GroupOverview, member: &MemberOverview) -> bool {
+    group.sharded_service.is_some()
+        && member.status == MemberStatus::Offline
+        && matches!(member.role, MemberRole::Joining | MemberRole::Learner)
+}
+
+/// Says once what would otherwise be said of each shard.
+fn check_groups(
+    observer: &Observer,
+    survey: &Survey,
+    service: &ShardedOverview,
+    groups: &[&GroupOverview],
+) -> Vec<Finding> {
+    let name = &service.name;
+    let mut findings = Vec::new();
+
+    let unreported = (0..).zip(&service.shards).filter(|(_, group)| group.is_none());
+    let unreported = Vec::from_iter(unreported.map(|(shard, _): (u32, _)| shard));
+    if let (Some(first), false) = (unreported.first(), groups.is_empty()) {
+        let text = format!("no host reports {} shards, such as {name}/{first}", unreported.len());
+        findings.push(Finding::problem(
+            CHECK,
+            text,
+            "start their hosts; if all are gone for good, restore a backup",
+        ));
+    }
+
+    let is_frozen = |group: &&GroupOverview| {
+        let report = group.reported_by.and_then(|peer| select::report(survey, &peer, group));
+        report.is_some_and(|report| report.operation.refusal == Some(MemberRefusal::Frozen))
+    };
+    if groups.iter().any(is_frozen) {
+        let advice = format!("restore that backup elsewhere, or run `mosaik groups resume {name}`");
+        findings.push(Finding::problem(CHECK, format!("{name} {}", MemberRefusal::Frozen), advice));
+    }
+
+    let members = groups.iter().flat_map(|group| &group.members);
+    let missing = BTreeSet::from_iter(
+        members.filter(|member| member.is_missing()).map(|member| &member.peer),
+    );
+    if !missing.is_empty() {
+        let text = format!("{name} lacks {}", observer.titles(missing));
+        let advice = format!(
+            "restart what is missing, or start a new host and use `mosaik retire {name} HOST`. \
+            Otherwise it is replaced after `replace_after`, if another host fits"
+        );
+        findings.push(Finding::warning(CHECK, text, advice));
+    }
+
+    let exposed = Vec::from_iter(groups.iter().filter(|group| group.critical_domain.is_some()));
+    if let Some(GroupOverview { title, critical_domain: Some(domain), .. }) = exposed.first() {
+        let text = format!(
+            "{} groups of {name} lose their quorum with one failure domain, such as {title} with {domain}",
+            exposed.len()
+        );
+        findings.push(Finding::warning(CHECK, text, "run hosts in three domains or more"));
+    }
+
+    if groups.iter().flat_map(|group| &group.upgrade).any(|upgrade| !upgrade.holds.is_empty()) {
+        let advice = format!(
+            "run the new program on all hosts, or roll back. If they upgrade by hand, then run \
+            `mosaik groups upgrade {name}`"
+        );
+        let note = Finding::note(CHECK, format!("{name} waits to switch to newer types"));
+        findings.push(Finding { advice: Some(advice), ..note });
+    }
+    findings
+}
+
+fn check_hosts(observer: &Observer, service: &ShardedOverview) -> Vec<Finding> {
+    let name = &service.name;
+    let hosts = Vec::from_iter(service.hosts.iter().map(|host| (host.peer, &host.report)));
     let mut findings = Vec::new();
 
     let founded =
@@ -42,7 +117,12 @@ fn check_service(observer: &Observer, hosts: &[(PeerId, &HostReport)]) -> Vec<Fi
         ));
     }
 
-    for (_, host) in hosts {
+    for (peer, host) in hosts {
+        if let Some(refusal) = &host.refusal {
+            let text = format!("{} gets no shard of {name}", observer.title(&peer));
+            findings.push(Finding::warning(CHECK, text, format_args!("it {refusal}")));
+        }
+
         let advice = "the mail is kept, and goes on once the receiver takes it";
         findings.extend(host.stuck_mail.iter().map(|text| Finding::problem(CHECK, text, advice)));
         if let Some(moving @ 1..) = host.moving {

@@ -125,12 +125,27 @@ fn convert(
 
     let own = declared.own.id();
     let from = declared.bind(&format).expect("the format has been checked or applied");
+    let awaited = core.config().awaited_backup.as_ref();
+    if awaited.is_some_and(|awaited| !awaited.may_migrate) && from.earlier != to.earlier {
+        return Err(BackupError::State(
+            "only a backup that was made with --final can be migrated".into(),
+        ));
+    }
+
     if declared.own.has_hook && to.agreed.id() == own && format.id() != own {
         let upgraded = new_replica(core)?.upgrade_state(&format, &whole(&state)?);
         state = upgraded.map_err(|error| BackupError::State(error.to_string()))?.into();
     } else if from.up.is_some() || to.down.is_some() || from.earlier != to.earlier {
         state =
             declared.convert_state(whole(&state)?, &from, to).map_err(BackupError::State)?.into();
+    }
+
+    if let Some(filter) = awaited.and_then(|awaited| awaited.filter.as_ref()) {
+        let filtered = match to.agreed.id() == own {
+            true => filter(&whole(&state)?),
+            false => Err("the members have different types; run one program on all".into()),
+        };
+        state = filtered.map_err(BackupError::State)?.into();
     }
 
     check_size(state.len() as u64, core.config().consensus().transfer_limit())?;

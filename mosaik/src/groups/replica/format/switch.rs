@@ -37,13 +37,15 @@ pub enum HoldReason {
     MigrationFails,
     /// Never reported, since such a member is refused.
     EarlierRelease,
+    /// It holds a [shard](crate::guide::shards), whose service has not ordered the switch.
+    AwaitsOrder,
 }
 
 impl HoldReason {
     /// Returns true if an operator can overrule it.
     #[must_use]
     pub fn yields_to_operator(self) -> bool {
-        matches!(self, Self::ByHand | Self::LostMembers)
+        matches!(self, Self::ByHand | Self::LostMembers | Self::AwaitsOrder)
     }
 
     pub(crate) fn text(self) -> &'static str {
@@ -54,6 +56,7 @@ impl HoldReason {
             Self::LostMembers => "waits for the members that were lost",
             Self::MigrationFails => "has a migration that fails",
             Self::EarlierRelease => "runs an earlier release",
+            Self::AwaitsOrder => "waits for the switch of its whole service",
         }
     }
 }

@@ -56,6 +56,9 @@ impl<T: StateMachineMessage> OutboxType for Outbox<T> {
 pub trait ErasedOutbox: Any {
     fn set_time(&mut self, now_us: u64);
     fn end_command(&mut self, now_us: u64);
+
+    /// Drops the items and the cursors.
+    fn reset(&mut self);
     fn apply(&mut self, operation: OutboxOperation, now_us: u64) -> OutboxResponse;
     /// Serves the outbox to clients, and trims it.
     fn start(&self, starter: OutboxStarter<'_>);
@@ -69,6 +72,10 @@ impl<T: StateMachineMessage> ErasedOutbox for Outbox<T> {
 
     fn end_command(&mut self, now_us: u64) {
         Self::end_command(self, now_us);
+    }
+
+    fn reset(&mut self) {
+        *self = Self::default();
     }
 
     fn apply(&mut self, operation: OutboxOperation, now_us: u64) -> OutboxResponse {

@@ -50,10 +50,10 @@ impl LockEntry {
     }
 
     /// Returns the text that has the number of shards and the type of their key, if there are shards.
-    pub(super) fn sharding(&self) -> Option<String> {
+    pub(super) fn sharding(&self) -> Option<(u32, String)> {
         let mut layouts = self.parts.iter().flat_map(|part| &part.layouts);
         let (role, layout) = layouts.find(|(role, _)| role.starts_with(KEY_ROLE))?;
-        Some(write_layout(role, layout).to_string())
+        Some((role[KEY_ROLE.len()..].parse().ok()?, write_layout(KEY_ROLE, layout).to_string()))
     }
 
     /// Returns the agreed format of a group whose members all have this declaration.

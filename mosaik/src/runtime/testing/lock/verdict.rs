@@ -58,19 +58,32 @@ fn compare_formats(old: &LockEntry, new: &LockEntry, formats: &DeclaredFormats) 
         return Err(JoinError::Migration.to_string());
     }
 
-    if old.sharding() != new.sharding() {
-        return Err(
-            "the number of shards or the type of their key has changed, so stored data would be \
-            in the wrong shards; keep both as they were"
-                .into(),
-        );
-    }
+    let is_split = match (old.sharding(), new.sharding()) {
+        (old, new) if old == new => false,
+        (None, Some(_)) => true,
+        (Some((old, old_key)), Some((new, key))) if key == old_key && new.is_multiple_of(old) => {
+            true
+        }
+        _ => {
+            return Err(
+                "the number of shards or the type of their key has changed, so stored data would be \
+                in the wrong shards; keep the key's type, and the number or a multiple of it"
+                    .into(),
+            );
+        }
+    };
 
     let binding = formats.bind(&Arc::new(old.format())).map_err(|refusal| {
         let unknown = "the types of an earlier version are not known; raise `version` and add \
             `migrate` from a declaration with the locked types";
         refusal.describe(NOW, LOCKED).unwrap_or_else(|| unknown.into())
     })?;
+    if is_split || binding.earlier.is_some() && new.sharding().is_some() {
+        return Ok(
+            "it cannot be rolled out: make a backup with --final, and restore that on new hosts"
+                .into(),
+        );
+    }
     if binding.earlier.is_some() {
         return Ok(format!(
             "it migrates from version {} once a majority of the voters is new, and cannot be rolled \

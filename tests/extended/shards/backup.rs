@@ -1,0 +1,172 @@
+//! Backups of all shards, and their restore.
+
+use std::{cell::RefCell, collections::BTreeMap};
+
+use mosaik::{
+    inspect::ServiceBackup,
+    shards::{Error, Manifest},
+    testing::simulate,
+};
+use tokio::io::{AsyncReadExt, duplex};
+
+use super::*;
+
+#[derive(Clone, Debug)]
+pub(super) struct Backup {
+    pub(super) manifest: Manifest,
+    pub(super) files: Vec<Vec<u8>>,
+}
+
+impl Backup {
+    pub(super) async fn of(operator: &Network, is_final: bool) -> Result<Self, Error> {
+        Self::with(operator, is_final, async |_| {}).await
+    }
+
+    /// `before` runs before each shard is saved.
+    pub(super) async fn with(
+        operator: &Network,
+        is_final: bool,
+        before: impl AsyncFn(u32),
+    ) -> Result<Self, Error> {
+        let pipes = RefCell::new(BTreeMap::new());
+        let create = async |shard| {
+            before(shard).await;
+            let (writer, reader) = duplex(usize::MAX);
+            pipes.borrow_mut().insert(shard, reader);
+            Ok(writer)
+        };
+        let mut request = ServiceBackup::new("bank", key());
+        request.is_final = is_final;
+        let manifest = operator.inspector().backup_service(&request, create).await?;
+
+        let mut files = Vec::new();
+        for mut pipe in pipes.into_inner().into_values() {
+            pipe.read_to_end(files.push_mut(Vec::new())).await.unwrap();
+        }
+        Ok(Self { manifest, files })
+    }
+
+    pub(super) async fn restore(&self, cluster: &Cluster) -> Result<(), Error> {
+        let open = async |file| Ok(&self.files[file as usize][..]);
+        cluster.nodes[0].inspector().restore_service(&self.manifest, key(), 3, secs(30), open).await
+    }
+}
+
+/// Makes a backup while transfers go on, restores it if it is finished, and counts the coins.
+async fn restore_after(
+    simulation: Simulation,
+    before: impl AsyncFn(&Cluster, u32),
+) -> Result<(), Error> {
+    let mut cluster = Cluster::founded::<Bank>(simulation, 4).await;
+    let bank = cluster.nodes[1].shards().client::<Bank>(key());
+    let accounts = fund(&bank).await;
+
+    let backup = async {
+        sleep(secs(2)).await;
+        Backup::with(&cluster.nodes[0], false, async |shard| before(&cluster, shard).await).await
+    };
+    let backup = tokio::select! {
+        () = transfer_for_ever(&bank, &accounts, 1) => unreachable!(),
+        backup = backup => backup,
+    };
+    timeout(secs(5), assert_funds_are_whole(&bank)).await.expect("the mail is released");
+
+    let backup = backup?;
+    cluster.replace_hosts::<Bank>().await;
+    backup.restore(&cluster).await.unwrap();
+    let bank = cluster.bank();
+    bank.online().await;
+    timeout(secs(10), assert_funds_are_whole(&bank)).await.expect("the restored mail is released");
+    Ok(())
+}
+
+#[test]
+fn backup_that_outlasts_the_lease_restores_each_mail_once() {
+    simulate(1, async |simulation| {
+        restore_after(simulation, async |_, shard| sleep(secs(5) * shard).await).await.unwrap();
+    });
+}
+
+#[test]
+fn backup_fails_if_its_hold_has_lapsed() {
+    simulate(1, async |simulation| {
+        let cut_off = async |cluster: &Cluster, shard| {
+            if shard == SHARDS - 1 {
+                sleep(secs(2)).await;
+                cluster.nodes.partition(&[&[0], &[1, 2, 3, 4]]);
+                sleep(secs(30)).await;
+                cluster.nodes.heal();
+                sleep(secs(10)).await;
+            }
+        };
+        assert_fails(restore_after(simulation, cut_off).await, "has sent mail during the backup");
+    });
+}
+
+#[test]
+#[should_panic = "mail is lost or repeated"]
+fn hold_that_lapses_unnoticed_is_found() {
+    let _fault = DeliberateFault::MissesLapse.begin();
+    backup_fails_if_its_hold_has_lapsed();
+}
+
+#[test]
+fn mail_goes_on_after_a_backup_that_is_dropped() {
+    simulate(1, async |simulation| {
+        let cluster = Cluster::founded::<Bank>(simulation, 3).await;
+        let bank = cluster.bank();
+        let [from, to, ..] = fund(&bank).await[..] else { panic!() };
+
+        let stalled = Backup::with(&cluster.nodes[0], false, async |_| sleep(secs(60)).await);
+        timeout(secs(2), stalled).await.unwrap_err();
+        bank.transfer(from, to, 5).await.unwrap().unwrap();
+        sleep(secs(10)).await;
+        assert_eq!(bank.balance(to).await.unwrap(), 1000);
+        sleep(secs(10)).await;
+        assert_eq!(bank.balance(to).await.unwrap(), 1005);
+    });
+}
+
+#[test]
+fn restore_takes_all_shards_or_none() {
+    simulate(1, async |simulation| {
+        let mut cluster = Cluster::founded::<Bank>(simulation, 3).await;
+        let empty = Backup::of(&cluster.nodes[0], false).await.unwrap();
+        fund(&cluster.bank()).await;
+        let backup = Backup::of(&cluster.nodes[0], false).await.unwrap();
+        assert_fails(backup.restore(&cluster).await, "runs already");
+
+        (1..=3).for_each(|node| cluster.kill(node));
+        for _ in 0..3 {
+            cluster.add_with(|builder| builder.await_restore("bank")).await;
+        }
+        assert_fails(cluster.found("bank", 3).await, "awaits a restore");
+        let mut mixed = backup.clone();
+        mixed.files[2].clone_from(&empty.files[2]);
+        assert_fails(mixed.restore(&cluster).await, "bank/2 is damaged, or of another backup");
+
+        // The last file is checked, and then vanishes.
+        let opened = std::cell::Cell::new(0);
+        let open = async |file| {
+            opened.update(|count| count + u32::from(file == SHARDS - 1));
+            let bytes = (opened.get() < 2).then(|| &backup.files[file as usize][..]);
+            bytes.ok_or(std::io::ErrorKind::NotFound.into())
+        };
+        let inspector = cluster.nodes[0].inspector();
+        let broken_off =
+            inspector.restore_service(&backup.manifest, key(), 3, secs(30), open).await;
+        assert_fails(broken_off, "is not restored");
+        assert!(cluster.bank().with_timeout(secs(3)).deposit(0, 1).await.is_err());
+        assert_fails(cluster.found("bank", 3).await, "another founding or restore");
+        assert_fails(empty.restore(&cluster).await, "another founding or restore");
+
+        backup.restore(&cluster).await.unwrap();
+        assert_funds_are_whole(&cluster.bank()).await;
+        for node in 4..=6 {
+            within(cluster.nodes[node].readiness().wait()).await.unwrap();
+            cluster.restart(node).await;
+            within(cluster.nodes[node].readiness().wait()).await.unwrap();
+        }
+        assert_funds_are_whole(&cluster.bank()).await;
+    });
+}
