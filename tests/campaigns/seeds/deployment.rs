@@ -56,6 +56,15 @@ fn confidential_bank_gets_a_new_image_and_is_restored_and_recovered() {
     );
 }
 
+#[test]
+fn wallet_on_confidential_machines_is_rolled_out_gets_a_new_host_and_is_restored() {
+    let procedures = [Procedure::RollOutFix, Procedure::ReplaceHost(1), Procedure::RestoreWallet];
+    let procedures = procedures.map(DeploymentEvent::Procedure);
+    assert_passes(
+        &[&[DeploymentEvent::Confidential, DeploymentEvent::Wallet][..], &procedures].concat(),
+    );
+}
+
 /// Runs the events of a seed that have these numbers.
 fn assert_seed_passes(seed: u64, numbers: &[usize]) {
     let all = DeploymentPlan::new(seed).events;

@@ -28,6 +28,7 @@ pub(super) enum Service {
     Copy,
     Queries,
     Timer,
+    Transfers,
 }
 
 #[derive(Clone, Copy)]

@@ -6,6 +6,7 @@
 //! |---|---|
 //! | `plan.rs` | the events of a seed |
 //! | `bank.rs` | the group, in two versions of its types |
+//! | `wallet.rs` | the sharded service of some plans, with its load and its procedures |
 //! | `confidential.rs` | the policy and the zone of the plans whose machines are confidential |
 //! | `program.rs` | the work of each role |
 //! | `journal.rs` | the observations of all nodes, and the promises that they must keep |
@@ -21,6 +22,7 @@ mod plan;
 mod procedures;
 mod program;
 mod run;
+mod wallet;
 
 pub use self::plan::{DeploymentEvent, DeploymentPlan, MachineFault, Place, Procedure};
 use super::{Verdict, on_all_cores, play};

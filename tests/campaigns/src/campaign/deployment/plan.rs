@@ -17,10 +17,13 @@ pub enum Place {
     Reader,
     /// A node that runs a member's program without a ticket.
     Outsider(u8),
+    /// A host and a client of the sharded wallet.
+    Host(u8),
 }
 
 impl Place {
     pub(super) const MEMBERS: [Self; 3] = [Self::Member(0), Self::Member(1), Self::Member(2)];
+    pub(super) const HOSTS: [Self; 3] = [Self::Host(0), Self::Host(1), Self::Host(2)];
     pub(super) const OTHERS: [Self; 5] =
         [Self::Api, Self::Feeder, Self::Worker(0), Self::Worker(1), Self::Reader];
 }
@@ -67,6 +70,10 @@ pub enum Procedure {
     Scrub,
     /// On confidential machines: allows another image, rolls it out, and shuts the previous one out.
     RollOutImage,
+    /// Replaces the dead machine of this host of the wallet.
+    ReplaceHost(u8),
+    /// Makes a backup of the wallet, and restores it on new hosts.
+    RestoreWallet,
 }
 
 /// One event of a plan. Times are in seconds, from the end of the founding.
@@ -77,6 +84,8 @@ pub enum DeploymentEvent {
     /// All machines are confidential, and the bank is in a trust zone. Their clocks are wrong by 30 s at most,
     /// since attested tickets have dates.
     Confidential,
+    /// Three more machines hold a sharded service.
+    Wallet,
     /// A fault, which overlaps with any other event.
     Fault {
         /// Its start.
@@ -161,6 +170,21 @@ impl DeploymentPlan {
             events.push(DeploymentEvent::Confidential);
             if rng.random_ratio(1, 2) {
                 events.push(DeploymentEvent::Procedure(Procedure::RollOutImage));
+            }
+        }
+
+        if rng.random_ratio(1, 2) {
+            events.push(DeploymentEvent::Wallet);
+            let procedures = [Procedure::ReplaceHost(replaced), Procedure::RestoreWallet];
+            let chosen = procedures.into_iter().filter(|_| rng.random_ratio(1, 2));
+            events.extend(chosen.map(DeploymentEvent::Procedure));
+
+            for fault in faults {
+                if rng.random_ratio(1, 2) {
+                    let (at, lasts) = (rng.random_range(0..50), rng.random_range(1..40));
+                    let place = Place::Host(rng.random_range(0..3));
+                    events.push(DeploymentEvent::Fault { at, lasts, place, fault });
+                }
             }
         }
         Self { seed, events }

@@ -40,6 +40,8 @@ impl DeploymentRun {
             Procedure::Rotate => self.rotate().await,
             Procedure::Scrub => self.scrub().await,
             Procedure::RollOutImage => self.roll_out_image().await,
+            Procedure::ReplaceHost(host) => self.replace_host(Place::Host(host)).await,
+            Procedure::RestoreWallet => self.restore_wallet().await,
         }
     }
 
@@ -73,9 +75,12 @@ impl DeploymentRun {
     async fn roll_out(&self, change: impl FnOnce(&mut Release)) -> Result<()> {
         let mut fleet = self.fleet.lock().await;
         change(&mut fleet.release);
+        let hosts = Vec::from_iter(
+            Place::HOSTS.into_iter().filter(|host| fleet.machines.contains_key(host)),
+        );
         drop(fleet);
 
-        for place in Place::MEMBERS.into_iter().chain(Place::OTHERS) {
+        for place in Place::MEMBERS.into_iter().chain(Place::OTHERS).chain(hosts) {
             let mut fleet = self.fleet.lock().await;
             let release = fleet.release;
             let machine = fleet.machines.get_mut(&place).context("a place is empty")?;
@@ -192,7 +197,7 @@ impl DeploymentRun {
     }
 
     /// Ends a machine without a word, and for good.
-    async fn lose(&self, place: Place) -> Result<PeerId> {
+    pub(super) async fn lose(&self, place: Place) -> Result<PeerId> {
         let mut fleet = self.fleet.lock().await;
         let peer = fleet.id(place);
         let machine = fleet.machines.remove(&place).context("a place is empty")?;

@@ -54,9 +54,16 @@ impl Place {
             Self::Feeder => "feeder",
             Self::Worker(_) => "worker",
             Self::Reader => "reader",
+            Self::Host(_) => "host",
         };
-        let all =
-            Roles::new([("api", 1), ("feeder", 1), ("worker", 2), ("member", 3), ("reader", 1)]);
+        let all = Roles::new([
+            ("api", 1),
+            ("feeder", 1),
+            ("worker", 2),
+            ("member", 3),
+            ("reader", 1),
+            ("host", 0),
+        ]);
         all.and_then(|roles| roles.run(own)).expect("the roles are valid")
     }
 
@@ -68,6 +75,7 @@ impl Place {
             Self::Api => &[Payments, Pipeline, Topic, Map],
             Self::Worker(_) => &[Lock, Stream, Map],
             Self::Reader => &[Copy, Queries, Timer, Map],
+            Self::Host(_) => &[Service::Transfers],
             Self::Feeder | Self::Outsider(_) => &[],
         }
     }
@@ -106,6 +114,11 @@ impl Program {
             Place::Api => program.start_api(node),
             Place::Feeder => program.start_feeder(node),
             Place::Worker(_) => program.start_worker(node),
+            Place::Host(_) => {
+                let (host, transfers) = super::wallet::start(node, place, journal.clone());
+                program.handles.push(Box::new(host));
+                program.tasks.spawn(transfers);
+            }
             Place::Reader => {
                 program.open_copy(node, has_new_types);
                 let map = Map::<u8, u64>::reader_with_config(node, "campaign.map", in_memory());

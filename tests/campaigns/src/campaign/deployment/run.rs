@@ -75,7 +75,11 @@ impl DeploymentRun {
         if let Err(error) = self.until_all_serve().await {
             self.journal.lock().report("healing", error);
         }
-        self.check_books(started).await
+        self.check_books(started).await?;
+        if events.contains(&DeploymentEvent::Wallet) {
+            self.check_wallet().await.map_err(|error| ("mail", error))?;
+        }
+        Ok(())
     }
 
     async fn found(&self, events: &[DeploymentEvent]) -> Result<()> {
@@ -96,6 +100,9 @@ impl DeploymentRun {
         }
         drop(fleet);
 
+        if events.contains(&DeploymentEvent::Wallet) {
+            self.found_wallet().await?;
+        }
         self.until_all_serve().await
     }
 
