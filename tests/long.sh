@@ -14,5 +14,7 @@ mapfile -t long < <(git grep -h -A4 '#\[ignore = "long"\]' -- '*.rs' | sed -n 's
 cargo build --locked --workspace --examples
 mapfile -t programs < <(ls tests/basic)
 cargo test --locked --workspace --no-fail-fast --lib "${programs[@]/#/--test=}" --test extended -- \
-    --ignored "${long[@]}" "$@"
+    --ignored "${long[@]}" --skip command::shards:: "$@"
+# Six unoptimised hosts take two cores. Beside another test they miss their heartbeats, and keep no leaders.
+cargo test --locked --workspace --test extended -- --ignored --test-threads=1 command::shards:: "$@"
 cargo test --locked --workspace --test seeds -- "$@"
