@@ -33,7 +33,12 @@ async fn inject(cluster: &mut Cluster, random: &mut StdRng) {
         4 => _ = timeout(pause, cluster.retire(some[0])).await,
         _ => {
             // A disk is lost for good, but only while each shard has three copies.
-            cluster.until("settled", |hosts| hosts.iter().any(|host| host.moving == Some(0))).await;
+            let is_whole = |hosts: &[HostReport]| {
+                let copies: usize = hosts.iter().map(|host| host.groups.len()).sum();
+                copies == 3 * (SHARDS as usize + 1)
+                    && hosts.iter().any(|host| host.moving == Some(0))
+            };
+            cluster.until("settled", is_whole).await;
             cluster.kill(some[0]);
             cluster.add(1).await;
             cluster.retire(some[0]).await.unwrap_or_default();

@@ -14,7 +14,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use futures::future::try_join_all;
 use mosaik::{
-    Network,
+    GroupId, Network,
     groups::{ConsensusConfig, GroupKey, Outbox, WithTimeout},
     imbl::OrdMap,
     network::NetworkBuilder,
@@ -208,6 +208,15 @@ impl Cluster {
         let holds =
             |node: &usize| self.hosts[*node].is_some() && self.report(*node).held.contains(&shard);
         (0..self.hosts.len()).filter(holds).collect()
+    }
+
+    /// Returns the host that leads a shard once there is one, and the shard's group.
+    async fn leader(&self, shard: u32) -> (usize, GroupId) {
+        self.until("led", |hosts| hosts.iter().any(|host| host.led.contains(&shard))).await;
+        let leads = |node: &usize| self.report(*node).led.contains(&shard);
+        let leader = self.holders(shard).into_iter().find(leads).unwrap();
+        let HostReport { held, groups, .. } = self.report(leader);
+        (leader, groups[held.binary_search(&shard).unwrap()])
     }
 
     /// Waits until nothing moves, and the running hosts have equal shares, except those that have none.

@@ -132,6 +132,23 @@ fn early_eviction_is_found() {
 }
 
 #[test]
+fn eviction_without_a_successor_bars_no_holder() {
+    simulate(1, async |simulation| {
+        let cluster = Cluster::founded::<Bank>(simulation, 3).await;
+        let (leader, group) = cluster.leader(0).await;
+        let follower = leader % 3 + 1;
+        let [leader_id, follower_id] =
+            [leader, follower].map(|node| cluster.nodes[node].local().id());
+
+        let evicted =
+            cluster.nodes[0].inspector().evict(leader_id, group, &key(), follower_id).await;
+        sleep(secs(10)).await;
+        assert_eq!(cluster.nodes[follower].readiness().reasons(), [""; 0]);
+        assert!(evicted.unwrap_err().to_string().contains("no other member can take its vote"));
+    });
+}
+
+#[test]
 fn new_host_waits_until_all_run_one_build() {
     simulate(1, async |simulation| {
         let mut cluster = Cluster::founded::<Bank>(simulation, 3).await;

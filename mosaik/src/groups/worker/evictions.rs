@@ -110,6 +110,17 @@ impl Evictions {
         self.callers.push(EvictionCaller { peer, member, until, done });
     }
 
+    /// Gives up an eviction. The next [`Self::block`] announces that.
+    pub(super) fn withdraw(&mut self, member: &MemberId) {
+        self.requested.remove(member);
+        self.is_announced = false;
+        for caller in self.callers.extract_if(.., |caller| caller.member == *member) {
+            let refusal = Error::Unsuitable(caller.peer, "no other member can take its vote");
+            // The caller may have stopped waiting.
+            let _ = caller.done.send(Err(refusal));
+        }
+    }
+
     pub(super) fn on_removed(&mut self, member: &MemberId) {
         self.requested.remove(member);
     }

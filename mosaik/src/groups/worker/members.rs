@@ -23,7 +23,7 @@ use crate::{
     groups::{
         Access,
         consensus::{
-            autopilot::{Action, AutopilotView, Member, VotingPreference},
+            autopilot::{Action, AutopilotView, Member, Reason, VotingPreference},
             formation::Input,
             raft::{MemberProgress, MembershipConfig, RaftNode, Role},
         },
@@ -77,7 +77,12 @@ impl Worker {
         }
         let action = self.changes.plan(&view, Instant::now());
         if view.open && !view.changing && !view.joint {
-            let effects = self.evictions.block(self.changes.autopilot().deferred_removals());
+            let mut deferred = self.changes.autopilot().deferred_removals().clone();
+            if !self.bars_evicted_voters() {
+                let evicted = deferred.extract_if(.., |_, why| *why == Reason::Evicted);
+                evicted.for_each(|(member, _)| self.evictions.withdraw(&member));
+            }
+            let effects = self.evictions.block(&deferred);
             self.execute_eviction_effects(effects);
         }
 
@@ -91,6 +96,16 @@ impl Worker {
             Some(action) => self.changes.start(&self.cx, node, action),
             None => {}
         }
+    }
+
+    /// The owner of an instance may have planned anew since it asked for an eviction, and then adds no member that
+    /// could take the vote. So the voter would stay barred for ever. An owner that still wants it asks again.
+    fn bars_evicted_voters(&self) -> bool {
+        #[cfg(any(test, feature = "faults"))]
+        if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::EvictsEarly) {
+            return true;
+        }
+        !self.cx.config().is_instance()
     }
 
     pub(super) async fn on_change_result(&mut self, result: MembershipChangeResult) {
@@ -245,9 +260,12 @@ impl Worker {
         let Some(member) = member else {
             let was_former = self.cx.core.membership().notes.lock().former.set_copy(peer, false);
             self.publish_notes().await;
+
+            // An operator asks all groups of a family, most of which have never had the node.
+            let is_done = was_former || self.cx.config().is_instance();
             // The caller may have stopped waiting.
-            let _ = done
-                .send(was_former.then_some(()).ok_or(Error::Unsuitable(peer, "it is no member")));
+            let _ =
+                done.send(is_done.then_some(()).ok_or(Error::Unsuitable(peer, "it is no member")));
             return;
         };
 

@@ -166,11 +166,7 @@ impl ServiceRun<'_> {
         );
 
         let evict = async |leader, group: &GroupOverview, key: &GroupKey| {
-            match observer.inspector().evict(leader, group.id, key, host).await {
-                // Most groups have never had it.
-                Err(error) if error.to_string().contains("it is no member") => Ok(()),
-                evicted => evicted,
-            }
+            observer.inspector().evict(leader, group.id, key, host).await
         };
         self.finish(self.ask_all(evict).await)?;
         Ok("has forgotten that host, and scrubs no longer name it: erase its disk")
