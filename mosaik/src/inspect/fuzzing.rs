@@ -97,6 +97,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
             held: vec![0, 17],
             led: vec![17],
             stuck_mail: vec!["mail from wallet/17 waits".into()],
+            holds_mail: false,
             moving: Some(1),
             paused: None,
         }],

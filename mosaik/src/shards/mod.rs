@@ -57,6 +57,8 @@ use std::{
     time::Duration,
 };
 
+use futures::{StreamExt, stream::FuturesUnordered};
+
 pub(crate) use self::protocol::{CallKind, HostCaller, service_id};
 pub use self::{
     backup::Manifest,
@@ -79,7 +81,7 @@ use self::{
 use crate::{
     discovery::Discovery,
     functions::Functions,
-    groups::{GroupKey, Groups},
+    groups::{GroupFailure, GroupKey, Groups},
     id::{PeerId, UniqueId},
     lifecycle::Shutdown,
     system::{random::Random, tasks::Tasks},
@@ -221,6 +223,12 @@ impl Shards {
     ) -> Result<(), Error> {
         let caller = self.operator(name, key.into());
         operate::retire(&caller, host, timeout).await
+    }
+
+    /// Resolves when a shard of a running host has failed; to `None` if no such host is left.
+    pub(crate) async fn first_failure(&self) -> Option<GroupFailure> {
+        let hosts = self.0.hosts.all().into_iter().map(|host| host.first_failure());
+        FuturesUnordered::from_iter(hosts).filter_map(std::future::ready).next().await
     }
 
     pub(crate) fn reports(&self) -> Vec<HostReport> {

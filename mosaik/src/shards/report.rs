@@ -33,6 +33,8 @@ pub struct HostReport {
     /// A sentence for each of the first 16 pairs of shards whose mail has not moved for 10 s.
     #[serde(deserialize_with = "crate::schema::at_most::<MAX_STUCK, _, _>")]
     pub stuck_mail: Vec<String>,
+    /// True while a shard that it leads holds its mail back for a backup.
+    pub holds_mail: bool,
     /// At the host that leads the directory: the number of groups that move, or have no leader.
     pub moving: Option<u32>,
     /// At that host: the reason why a new host gets no share yet.

@@ -38,6 +38,28 @@ impl Guarded {
     }
 }
 
+/// Serde reads `Stop` as `Delete`, so no member opens with it.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+enum Action {
+    #[expect(dead_code, reason = "it never travels")]
+    #[serde(skip)]
+    Internal,
+    Stop,
+    Delete,
+}
+
+#[mosaik::group_state("unreadable", quorum = 1, shards = 2, key = u32)]
+#[derive(Clone, Default)]
+struct Unreadable(OrdMap<u32, Action>);
+
+#[mosaik::group_state]
+impl Unreadable {
+    #[key(account)]
+    pub fn record(&mut self, account: u32, action: Action) {
+        self.0.insert(account, action);
+    }
+}
+
 #[track_caller]
 fn assert_unready(node: &Network, words: &str) {
     let reasons = node.readiness().reasons();
@@ -191,6 +213,32 @@ fn another_number_of_shards_is_refused_everywhere() {
 async fn host_without_a_data_directory_fails(node: Network) {
     let error = within(node.run(node.shards().host::<Bank>(key()))).await.unwrap_err();
     assert!(error.to_string().contains("data directory"), "{error}");
+}
+
+#[test]
+fn run_ends_with_the_failure_of_a_shard_that_is_opened_later() {
+    simulate(1, async |simulation| {
+        let cluster = Cluster::unfounded::<Unreadable>(simulation, 1).await;
+        tokio::select! {
+            biased;
+            ended = within(cluster.nodes[1].run(())) => {
+                let error = ended.unwrap_err().to_string();
+                assert!(error.contains("unreadable/") && error.contains("is read as"), "{error}");
+            }
+            founded = cluster.found("unreadable", 1) => panic!("{founded:?}"),
+        }
+    });
+}
+
+#[test]
+fn simulation_that_awaits_a_restore_does_not_found_itself() {
+    simulate(1, async |simulation| {
+        let node = simulation.builder_with_disk().await_restore("guarded").build().await.unwrap();
+        node.discovery().add_ticket(staff().issue(&node.local().id(), Expiration::Never)).unwrap();
+        let host = node.shards().host::<Guarded>(key());
+        assert!(timeout(secs(30), host.online()).await.is_err());
+        assert_unready(&node, "waits for `mosaik restore guarded");
+    });
 }
 
 #[test]

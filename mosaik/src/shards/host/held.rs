@@ -13,7 +13,7 @@ use crate::{
         Sharded,
         client::ShardRouter,
         mail_sender::{self, ShardMail},
-        protocol::CallKind,
+        protocol::{CallKind, MailStatus},
         split,
     },
     system::panics::guarded,
@@ -38,6 +38,11 @@ impl HeldGroup {
 
     pub(super) fn leads(&self) -> bool {
         self.core.condition().leads(self.core.local())
+    }
+
+    /// Returns the status of a shard's mail, if this member leads it.
+    pub(super) fn led_mail(&self) -> Option<MailStatus> {
+        self.mail.as_ref().filter(|_| self.leads())?.status()
     }
 
     /// Returns true while its state is on the way. A join of a group that is down holds up no other.

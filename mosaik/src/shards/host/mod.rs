@@ -26,7 +26,8 @@ use super::{
 };
 use crate::{
     groups::{
-        AwaitedBackup, FailureCause, StorageError, Upgrade, replica::format::DeclaredFormats,
+        AwaitedBackup, FailureCause, GroupFailure, MemberState, StorageError, Upgrade,
+        replica::format::DeclaredFormats,
     },
     id::{Digest, PeerId, UniqueId},
     lifecycle::{Ended, Wait},
@@ -90,6 +91,7 @@ impl RunningHost {
             hosted,
             holdings: Mutex::default(),
             is_founded: watch::Sender::default(),
+            failure: watch::Sender::default(),
             synced: Notify::new(),
             directory: SharedDirectoryView::default(),
         });
@@ -116,6 +118,12 @@ impl RunningHost {
         hosts.node.telemetry.add(meter.clone());
         Arc::new(Self { state, _kept: Box::new((handler, meter)), failure: None })
     }
+
+    /// Resolves when one of its members has failed, whenever that was opened; to `None` if the host stops.
+    pub(super) fn first_failure(&self) -> impl Future<Output = Option<GroupFailure>> + use<> {
+        let mut failure = self.state.failure.subscribe();
+        async move { failure.wait_for(Option::is_some).await.ok()?.clone() }
+    }
 }
 
 /// The tag stays, since another host of the service may be starting on this node. Callers find no function.
@@ -133,6 +141,8 @@ struct HostState {
     holdings: Mutex<Holdings>,
     /// True once the founding id is stored, and the groups on the disk are open.
     is_founded: watch::Sender<bool>,
+    /// The last failure of one of its members.
+    failure: watch::Sender<Option<GroupFailure>>,
     /// Notified of each word from the directory.
     synced: Notify,
     directory: SharedDirectoryView,
@@ -293,7 +303,20 @@ impl HostState {
             // The directory orders the switch.
             self.hosted.open(builder.with_upgrade(Upgrade::ByHand), group)
         };
+        self.watch_for_failure(&held.core);
         holdings.groups.entry(group).or_insert(held).joins_since = is_late.then(Instant::now);
+    }
+
+    fn watch_for_failure(&self, member: &Arc<MemberState>) {
+        let ended = member.tasks().token().clone().cancelled_owned();
+        // Weak, so that a member which leaves is freed. The host keeps one that fails.
+        let (member, failure) = (Arc::downgrade(member), self.failure.clone());
+        self.tasks.spawn("shards.failure", async move {
+            ended.await;
+            if let Some(found) = member.upgrade().and_then(|member| member.failure()) {
+                failure.send_replace(Some(found));
+            }
+        });
     }
 
     async fn store(&self, id: UniqueId) -> Result<(), StorageError> {
@@ -314,7 +337,7 @@ impl HostState {
         let planned = (0..service.size.shards).zip(plan.iter().flat_map(|plan| &plan.holders));
         let planned = planned.filter(|(_, holders)| holders.contains(&service.node().local));
 
-        let stuck_mail = shards().flat_map(|(sender, held)| {
+        let stuck_mail = shards().filter(|(_, held)| held.leads()).flat_map(|(sender, held)| {
             UndeliveredMail::stuck(&held.core).into_iter().map(|(receiver, cause)| {
                 let [sender, receiver] = [*sender, receiver].map(|shard| service.group_name(shard));
                 format!("mail from {sender} waits for {receiver}: {cause}")
@@ -338,6 +361,8 @@ impl HostState {
             planned: plan.map(|_| planned.map(|(shard, _)| shard).collect()),
             refusal: plan.and_then(ReceivedPlan::remark).map(Into::into),
             stuck_mail: stuck_mail.take(MAX_STUCK).collect(),
+            holds_mail: shards()
+                .any(|(_, held)| held.led_mail().is_some_and(|mail| mail.held_since.is_some())),
             moving: directory.as_ref().map(|view| view.moving.len() as u32),
             paused: directory.as_ref().and_then(|view| view.pause).map(|pause| match pause {
                 BalancePause::SilentHost(host) => {
@@ -361,8 +386,7 @@ impl Metered for HostMeter {
     fn sample(&self, sample: &mut Sample) {
         let HostReport { id, shards, held, led, stuck_mail, moving, .. } = self.0.report(None);
         let holdings = self.0.holdings.lock();
-        let mail =
-            led.iter().filter_map(|shard| holdings.groups.get(shard)?.mail.as_ref()?.status());
+        let mail = holdings.groups.values().filter_map(HeldGroup::led_mail);
 
         for (metric, value) in [
             (&telemetry::SHARDS_COUNT, shards.into()),

@@ -12,7 +12,7 @@ use mosaik::{
     primitives::ShortFmtExt,
 };
 
-use super::{Finding, results, types};
+use super::{Finding, results, shards, types};
 use crate::{
     observer::{Observer, is_command},
     select,
@@ -42,7 +42,7 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
 
     let all = all.chain(checks.upgrades()).chain(tolerated.map(|text| Finding::ok("quorum", text)));
     all.chain(super::attestation::check(observer, survey))
-        .chain(super::shards::check(observer, survey, &checks.overview))
+        .chain(shards::check(observer, survey, &checks.overview))
         .chain(super::roles::check(&checks.overview.roles))
         .chain(super::pipelines::check(observer, &checks.overview.pipelines))
         .chain(super::time::check(observer, survey))
@@ -67,7 +67,7 @@ pub fn health(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     // `status` shows only the first findings, and a refusal is the cause of those about groups.
     super::attestation::check(observer, survey)
         .into_iter()
-        .chain(super::shards::check(observer, survey, &checks.overview))
+        .chain(shards::check(observer, survey, &checks.overview))
         .chain(checks.groups())
         .chain(super::roles::check(&checks.overview.roles))
         .chain(super::pipelines::check(observer, &checks.overview.pipelines))
@@ -275,7 +275,10 @@ impl SettingsCheck<'_> {
         findings.extend(self.differing_options(&names));
         findings.extend(self.split_groups(&names));
         for group in &self.overview.groups {
-            findings.extend(self.group(group));
+            let mut services = self.overview.sharded.iter();
+            if !services.any(|service| shards::is_left_behind(&self.overview, service, group)) {
+                findings.extend(self.group(group));
+            }
         }
 
         for (peer, member) in self.members() {

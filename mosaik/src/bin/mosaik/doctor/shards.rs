@@ -19,9 +19,12 @@ pub fn check(observer: &Observer, survey: &Survey, overview: &Overview) -> Vec<F
         let groups =
             overview.groups.iter().filter(|group| group.sharded_service == Some(service.id));
         let groups = Vec::from_iter(groups);
-        [check_hosts(observer, service), check_groups(observer, survey, service, &groups)]
+        let mut findings = check_hosts(observer, service);
+        findings.extend(check_groups(observer, survey, service, &groups));
+        findings.extend(check_former_hosts(observer, overview, service));
+        findings
     };
-    overview.sharded.iter().flat_map(check_one).flatten().collect()
+    overview.sharded.iter().flat_map(check_one).collect()
 }
 
 /// Returns true for a shard's copy that is on its way to a host, or away from it.
@@ -29,6 +32,49 @@ pub fn is_moving(group: &GroupOverview, member: &MemberOverview) -> bool {
     group.sharded_service.is_some()
         && member.status == MemberStatus::Offline
         && matches!(member.role, MemberRole::Joining | MemberRole::Learner)
+}
+
+/// Returns true if all nodes of a group are dead, and were hosts of a service that is whole without them. A
+/// restore leaves such groups in the catalog, which has no names of groups.
+pub(super) fn is_left_behind(
+    overview: &Overview,
+    service: &ShardedOverview,
+    group: &GroupOverview,
+) -> bool {
+    let is_former_host = |member: &MemberOverview| {
+        let own = overview.groups.iter().filter(|own| own.sharded_service == Some(service.id));
+        member.status == MemberStatus::Unreachable
+            && overview
+                .peers
+                .iter()
+                .any(|peer| peer.id == member.peer && peer.tags.contains(&service.id))
+            && own.flat_map(|own| &own.members).all(|current| current.peer != member.peer)
+    };
+    service.shards.iter().all(Option::is_some)
+        && group.reported_by.is_none()
+        && group.members.iter().all(is_former_host)
+}
+
+fn check_former_hosts(
+    observer: &Observer,
+    overview: &Overview,
+    service: &ShardedOverview,
+) -> Option<Finding> {
+    let name = &service.name;
+    let groups = overview.groups.iter().filter(|group| is_left_behind(overview, service, group));
+    let groups = Vec::from_iter(groups);
+    let members = groups.iter().flat_map(|group| &group.members);
+    let hosts = observer.titles(BTreeSet::from_iter(members.map(|member| &member.peer)));
+
+    let text = format!(
+        "{} groups have no nodes but {hosts}, former hosts of {name} that do not respond",
+        groups.len()
+    );
+    let advice = format!(
+        "if {name} was restored since, never start them with their shards, or it would run twice. A dead \
+        node leaves the catalog after 5 min"
+    );
+    (!groups.is_empty()).then(|| Finding::warning(CHECK, text, advice))
 }
 
 /// Says once what would otherwise be said of each shard.
@@ -115,6 +161,13 @@ fn check_hosts(observer: &Observer, service: &ShardedOverview) -> Vec<Finding> {
             format_args!("{name} has been founded more than once: {sides}"),
             "stop the hosts of all but one founding; new hosts and clients wait until then",
         ));
+    }
+
+    if hosts.iter().any(|(_, host)| host.holds_mail) {
+        let text = format!(
+            "{name} holds its mail back during a backup, and for 20 s after one that has died"
+        );
+        findings.push(Finding::note(CHECK, text));
     }
 
     for (peer, host) in hosts {
