@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The number of mails for one shard from which [`Mail::check_capacity`] refuses.
-const CAPACITY: usize = 10_000;
+pub(super) const CAPACITY: usize = 10_000;
 /// The largest encoded mail, in bytes. It leaves room for the rest of the command that carries it.
 const MAX_MAIL_BYTES: usize = MAX_COMMAND_BYTES - 1024;
 /// The most mails in one batch.
@@ -50,8 +50,7 @@ impl<M: ShardedStruct> Mail<M> {
     /// [`MailFull`].
     pub fn check_capacity(&self, key: &M::Key) -> Result<(), MailFull> {
         let shard = receiver_of(key, M::SHARDS);
-        let waiting = self.mailbox().waiting.get(&shard).map_or(0, Vector::len);
-        if waiting < CAPACITY { Ok(()) } else { Err(MailFull { shard }) }
+        if self.mailbox().waiting_for(shard) < CAPACITY { Ok(()) } else { Err(MailFull { shard }) }
     }
 }
 
@@ -223,6 +222,10 @@ impl<T: StateMachineMessage> Mailbox<T> {
 
     pub(super) fn waiting(&self) -> usize {
         self.waiting.values().map(Vector::len).sum()
+    }
+
+    pub(super) fn waiting_for(&self, receiver: u32) -> usize {
+        self.waiting.get(&receiver).map_or(0, Vector::len)
     }
 
     pub(super) fn apply(&mut self, upkeep: MailUpkeep, index: Index) {

@@ -11,7 +11,7 @@ use tokio::{
 use super::{
     Sharded,
     client::ShardRouter,
-    mail::{BATCH_ITEMS, MailHold, MailItems, MailNumber, MailUpkeep, Mailbox},
+    mail::{BATCH_ITEMS, CAPACITY, MailHold, MailItems, MailNumber, MailUpkeep, Mailbox},
     protocol::{MailRequest, MailStatus},
     state::{MailMethods, MailOf},
 };
@@ -25,12 +25,13 @@ use crate::{
     util::{backoff::Backoff, sync::Mutex},
 };
 
-/// The shortest time between two acknowledgements, each of which is a command of the sender.
-const ACKNOWLEDGE_PAUSE: Duration = Duration::from_millis(250);
+/// The time between two acknowledgements, each of which is a command of the sender. It is skipped once a
+/// receiver's mail takes a quarter of its capacity, so that delivered mail does not make `check_capacity` refuse.
+const ACKNOWLEDGE_PAUSE: Duration = Duration::from_secs(2);
 /// The first and the longest pause after a failure. Each attempt with a handler that panics delays the receiver.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_secs(60)];
-/// The pause while the leader cannot read its own state, or the service is not founded yet.
-const UNREADABLE_PAUSE: Duration = Duration::from_millis(50);
+/// The pause after each upkeep, and while the leader cannot read its own state or the service is not founded.
+const SHORT_PAUSE: Duration = Duration::from_millis(50);
 /// The time without a delivery after which a report names the pair.
 const STUCK_AFTER: Duration = Duration::from_secs(10);
 /// The time after its last renewal at which a leader ends a hold.
@@ -106,15 +107,16 @@ pub(super) fn start<M: Sharded>(group: &Group<M>, shard: u32, router: Arc<ShardR
     }
 
     let member = group.shared().clone();
+    let left_over = Arc::new(Mutex::new(None));
     run_on_leader(group.core(), "shards.mail", move || MailSender {
         applied: member.core().applied_watch().subscribe(),
         member: member.clone(),
         shard,
         router: router.clone(),
-        routes: BTreeMap::new(),
-        is_in_upkeep: false,
+        sent: left_over.lock().take().unwrap_or_else(SentCommands::none),
+        left_over: left_over.clone(),
+        acknowledge_at: Instant::now(),
         hold: None,
-        under_way: FuturesUnordered::new(),
     });
 }
 
@@ -124,11 +126,25 @@ struct MailSender<M: Sharded> {
     shard: u32,
     router: Arc<ShardRouter<M>>,
     applied: watch::Receiver<LogEndTracker>,
-    routes: BTreeMap<u32, MailRoute>,
-    is_in_upkeep: bool,
+    sent: SentCommands<M>,
+    /// Keeps `sent` until this member leads again. A command cannot be withdrawn, so each new beginning would
+    /// queue one more copy of a batch whose receiver is down.
+    left_over: Arc<Mutex<Option<SentCommands<M>>>>,
+    acknowledge_at: Instant,
     /// The shard's hold, and the time at which this leader has first seen it so.
     hold: Option<(MailHold, Instant)>,
+}
+
+struct SentCommands<M: Sharded> {
+    routes: BTreeMap<u32, MailRoute>,
+    is_in_upkeep: bool,
     under_way: FuturesUnordered<BoxFuture<'static, SendOutcome<M>>>,
+}
+
+impl<M: Sharded> SentCommands<M> {
+    fn none() -> Self {
+        Self { routes: BTreeMap::new(), is_in_upkeep: false, under_way: FuturesUnordered::new() }
+    }
 }
 
 /// The progress of the mail for one receiver.
@@ -159,7 +175,7 @@ impl<M: Sharded> MailSender<M> {
         let (_, renewed_at) = self.hold.get_or_insert((hold, Instant::now()));
 
         let left = HOLD_LEASE.checked_sub(renewed_at.elapsed()).filter(|left| !left.is_zero());
-        if left.is_none() && !self.is_in_upkeep && self.member.core().serves(Access::Write) {
+        if left.is_none() && !self.sent.is_in_upkeep && self.member.core().serves(Access::Write) {
             let name = &self.member.core().config().title.name;
             tracing::warn!(
                 "{name} sends its mail again, since a backup has broken off; repeat that"
@@ -171,17 +187,28 @@ impl<M: Sharded> MailSender<M> {
 
     /// After a failure the state is unchanged, and so the command is sent again.
     fn send_upkeep(&mut self, methods: &MailMethods<M>, upkeep: MailUpkeep) {
-        self.is_in_upkeep = true;
+        self.sent.is_in_upkeep = true;
         let sender = CommandSender::<M>::new(self.member.core().caller(), None);
         let sent = sender.execute((methods.upkeep)(upkeep), CommandMode::Repeated);
-        let paused = sent.then(|_| sleep(ACKNOWLEDGE_PAUSE));
-        self.under_way.push(paused.map(|()| SendOutcome::Upkeep).boxed());
+        let paused = sent.then(|_| sleep(SHORT_PAUSE));
+        self.sent.under_way.push(paused.map(|()| SendOutcome::Upkeep).boxed());
     }
 
-    fn send_all(&mut self, methods: &MailMethods<M>, mailbox: &Mailbox<MailOf<M>>) -> Option<()> {
+    /// Returns the time until it must run again, if there is one.
+    fn send_all(
+        &mut self,
+        methods: &MailMethods<M>,
+        mailbox: &Mailbox<MailOf<M>>,
+    ) -> Option<Duration> {
+        // Another leader may have delivered the mail at which this one has failed.
+        self.sent
+            .routes
+            .retain(|receiver, route| route.is_sending || mailbox.waiting_for(*receiver) > 0);
+        self.undelivered().0.lock().retain(|receiver, _| mailbox.waiting_for(*receiver) > 0);
+
         let mut delivered = Vec::new();
         for (receiver, oldest, newest) in mailbox.receivers() {
-            let route = self.routes.entry(receiver).or_insert(MailRoute {
+            let route = self.sent.routes.entry(receiver).or_insert(MailRoute {
                 delivered: MailNumber::default(),
                 is_sending: false,
                 batch_limit: BATCH_ITEMS,
@@ -192,14 +219,25 @@ impl<M: Sharded> MailSender<M> {
             }
             if !route.is_sending && newest > route.delivered {
                 let items = mailbox.batch(receiver, route.delivered, route.batch_limit);
-                self.send_batch(methods, receiver, items)?;
+                if self.send_batch(methods, receiver, items).is_none() {
+                    return Some(SHORT_PAUSE);
+                }
             }
         }
 
-        if !delivered.is_empty() && !self.is_in_upkeep {
-            self.send_upkeep(methods, MailUpkeep::Acknowledge(delivered));
+        if delivered.is_empty() || self.sent.is_in_upkeep {
+            return None;
         }
-        Some(())
+        let left = self.acknowledge_at.saturating_duration_since(Instant::now());
+        let is_filling =
+            delivered.iter().any(|(receiver, _)| mailbox.waiting_for(*receiver) >= CAPACITY / 4);
+        if !left.is_zero() && !is_filling {
+            return Some(left);
+        }
+
+        self.acknowledge_at = Instant::now() + ACKNOWLEDGE_PAUSE;
+        self.send_upkeep(methods, MailUpkeep::Acknowledge(delivered));
+        None
     }
 
     fn send_batch(
@@ -212,7 +250,7 @@ impl<M: Sharded> MailSender<M> {
         let (last, count) = (items.last()?.0, items.len());
         let command = (methods.deliver)(self.shard, items);
 
-        let route = self.routes.get_mut(&receiver)?;
+        let route = self.sent.routes.get_mut(&receiver)?;
         route.is_sending = true;
         #[cfg(any(test, feature = "faults"))]
         if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::OvertakesBatches)
@@ -223,7 +261,7 @@ impl<M: Sharded> MailSender<M> {
         let first = (Instant::now(), "it does not respond");
         self.undelivered().0.lock().entry(receiver).or_insert(first);
 
-        self.under_way.push(Box::pin(async move {
+        self.sent.under_way.push(Box::pin(async move {
             if let Some(pause) = pause {
                 sleep(pause).await;
             }
@@ -236,10 +274,10 @@ impl<M: Sharded> MailSender<M> {
 
     fn on_outcome(&mut self, outcome: SendOutcome<M>) {
         let SendOutcome::Batch { receiver, count, result } = outcome else {
-            self.is_in_upkeep = false;
+            self.sent.is_in_upkeep = false;
             return;
         };
-        let Some(route) = self.routes.get_mut(&receiver) else { return };
+        let Some(route) = self.sent.routes.get_mut(&receiver) else { return };
         route.is_sending = false;
 
         match result {
@@ -284,23 +322,23 @@ impl<M: Sharded> Schedule for MailSender<M> {
     async fn run_due(&mut self) -> Option<Duration> {
         self.applied.mark_unchanged();
         // Many batches that end together need only one look at the state.
-        while let Some(Some(outcome)) = self.under_way.next().now_or_never() {
+        while let Some(Some(outcome)) = self.sent.under_way.next().now_or_never() {
             self.on_outcome(outcome);
         }
 
         let methods = M::__MAIL?;
-        let Some(mailbox) = committed_mail(&self.member) else { return Some(UNREADABLE_PAUSE) };
+        let Some(mailbox) = committed_mail(&self.member) else { return Some(SHORT_PAUSE) };
         match mailbox.hold {
             // A restored state has the hold of its backup, which the restore releases at its end.
             Some(_) if self.router.service.founding().is_none() => Some(HOLD_LEASE),
             Some(hold) => Some(self.follow_hold(&methods, hold)),
-            None => self.send_all(&methods, &mailbox).is_none().then_some(UNREADABLE_PAUSE),
+            None => self.send_all(&methods, &mailbox),
         }
     }
 
     async fn changed(&mut self) {
         tokio::select! {
-            Some(outcome) = self.under_way.next() => self.on_outcome(outcome),
+            Some(outcome) = self.sent.under_way.next() => self.on_outcome(outcome),
             // The member holds the sender.
             _ = self.applied.changed() => {}
         }
@@ -309,6 +347,6 @@ impl<M: Sharded> Schedule for MailSender<M> {
 
 impl<M: Sharded> Drop for MailSender<M> {
     fn drop(&mut self) {
-        self.undelivered().0.lock().clear();
+        *self.left_over.lock() = Some(std::mem::replace(&mut self.sent, SentCommands::none()));
     }
 }
