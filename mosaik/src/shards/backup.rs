@@ -1,6 +1,8 @@
 //! An operator's side of saving all shards of a service, and of founding it from such a backup.
+//!
+//! It has no async closures, with which the compiler cannot prove that a caller's future is `Send`.
 
-use std::{cell::Cell, collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
 use futures::{StreamExt, TryStreamExt, future::try_join_all, stream, stream::FuturesUnordered};
 use serde::{Deserialize, Serialize};
@@ -16,10 +18,13 @@ use super::{
     service::find_founding,
     state::MAX_SHARDS,
 };
-use crate::id::{Digest, GroupId, PeerId, UniqueId};
+use crate::{
+    id::{Digest, GroupId, PeerId, UniqueId},
+    util::sync::Mutex,
+};
 
-/// The format version of a manifest.
-const VERSION: u32 = 1;
+/// The latest format version of a manifest and its files.
+const VERSION: u32 = 2;
 /// The most hosts that send or take a file at once.
 const MAX_TRANSFERS: usize = 16;
 
@@ -44,7 +49,7 @@ impl Manifest {
 
     /// Fails unless this release can restore it.
     pub(crate) fn check(&self) -> Result<(), Error> {
-        Err(Error::Refused(if self.version != VERSION {
+        Err(Error::Refused(if !(1..=VERSION).contains(&self.version) {
             format!(
                 "the manifest has format version {}, and this release of mosaik reads version {VERSION}; \
                 run the release that made it",
@@ -70,6 +75,11 @@ pub(crate) struct ShardAddress {
     pub(crate) group: GroupId,
     pub(crate) leader: PeerId,
 }
+
+/// A step of a backup or a restore.
+pub(crate) trait ShardWork<T>: Future<Output = Result<T, Error>> {}
+
+impl<T, F: Future<Output = Result<T, Error>>> ShardWork<T> for F {}
 
 /// A founded service, as an operator sees it.
 pub(crate) struct ServiceOperator<'a> {
@@ -98,10 +108,11 @@ impl<'a> ServiceOperator<'a> {
         }
     }
 
-    /// Saves all shards while they hold their mail back. `save` returns the hash of a shard's file.
-    pub(crate) async fn backup(
+    /// Saves all shards while they hold their mail back. `save` returns the hash of a shard's file, and is
+    /// repeated after [`Error::Timeout`].
+    pub(crate) async fn backup<Saved: ShardWork<Digest>>(
         &self,
-        save: impl AsyncFn(ShardAddress) -> Result<Digest, Error>,
+        save: impl Fn(ShardAddress) -> Saved,
     ) -> Result<Manifest, Error> {
         let saved = async {
             // A shard that is down is found before any mail waits.
@@ -114,7 +125,7 @@ impl<'a> ServiceOperator<'a> {
                 }
             };
             let files = tokio::select! {
-                files = for_each_shard(before.iter().map(|(shard, _)| *shard), &save) => files?,
+                files = self.save_all(&save) => files?,
                 never = renewals => never,
             };
 
@@ -129,16 +140,17 @@ impl<'a> ServiceOperator<'a> {
     }
 
     /// Freezes all shards at a moment at which no mail is under way, and saves them.
-    pub(crate) async fn final_backup(
+    pub(crate) async fn final_backup<Changed: ShardWork<()>, Saved: ShardWork<Digest>>(
         &self,
-        set_frozen: impl AsyncFn(ShardAddress, bool) -> Result<(), Error>,
-        save: impl AsyncFn(ShardAddress) -> Result<Digest, Error>,
+        set_frozen: impl Fn(ShardAddress, bool) -> Changed,
+        save: impl Fn(ShardAddress) -> Saved,
     ) -> Result<Manifest, Error> {
         let name = &self.caller.name;
         let patience = Patience::new(self.limit);
-        let set_all = async |shards: &[(ShardAddress, MailStatus)], is_frozen| {
-            let shards = shards.iter().map(|(shard, _)| *shard);
-            for_each_shard(shards, &async |shard| set_frozen(shard, is_frozen).await).await
+        let set_frozen = &set_frozen;
+        let set_all = |shards: Vec<(ShardAddress, MailStatus)>, is_frozen| {
+            let shards = shards.into_iter().map(|(shard, _)| shard).collect();
+            for_each_shard(shards, move |shard| set_frozen(shard, is_frozen))
         };
         let sender = |shards: &[(ShardAddress, MailStatus)]| {
             shards.iter().find(|(_, mail)| mail.waiting > 0).map(|(shard, _)| shard.shard)
@@ -150,11 +162,11 @@ impl<'a> ServiceOperator<'a> {
             let mut shards = self.ask_all(MailRequest::Status).await?;
             if sender(&shards).is_none() {
                 may_be_frozen = true;
-                set_all(&shards, true).await?;
+                set_all(shards, true).await?;
                 shards = self.ask_all(MailRequest::Status).await?;
             }
             let Some(sender) = sender(&shards) else {
-                let files = for_each_shard(shards.iter().map(|(shard, _)| *shard), &save).await?;
+                let files = self.save_all(&save).await?;
                 // Another operator may have resumed the service meanwhile.
                 let after = self.ask_all(MailRequest::Status).await?;
                 self.ensure_unchanged(&shards, &after, |mail| mail.last_sent)?;
@@ -163,7 +175,7 @@ impl<'a> ServiceOperator<'a> {
 
             // A frozen shard takes no mail.
             if std::mem::take(&mut may_be_frozen) {
-                set_all(&shards, false).await?;
+                set_all(shards, false).await?;
             }
             let waits_for = || {
                 format!(
@@ -173,6 +185,28 @@ impl<'a> ServiceOperator<'a> {
             };
             patience.pause(waits_for).await?;
         }
+    }
+
+    /// Saves each shard at its current leader, and returns the hashes of the files.
+    async fn save_all<Saved: ShardWork<Digest>>(
+        &self,
+        save: &impl Fn(ShardAddress) -> Saved,
+    ) -> Result<Vec<Digest>, Error> {
+        let files = &Mutex::new(BTreeMap::new());
+        let unsaved = || async move {
+            let shards = self.ask_all(MailRequest::Status).await?;
+            let files = files.lock();
+            let shards = shards.into_iter().map(|(shard, _)| shard);
+            Ok(shards.filter(|shard| !files.contains_key(&shard.shard)).collect())
+        };
+        let save = |shard: ShardAddress| async move {
+            let file = save(shard).await?;
+            files.lock().insert(shard.shard, file);
+            Ok(())
+        };
+
+        until_none_is_left(self.limit, unsaved, save).await?;
+        Ok(files.lock().values().copied().collect())
     }
 
     /// Fails if this part of a shard's status has changed while the shards were saved.
@@ -196,9 +230,21 @@ impl<'a> ServiceOperator<'a> {
         )))
     }
 
-    /// A shard that misses this ends its hold by itself, after the lease.
+    /// It does not wait for a shard that is down. That ends its hold by itself, after the lease.
     async fn release(&self) {
-        self.ask_once(MailRequest::Release, &mut BTreeMap::new()).await;
+        let mut released = BTreeMap::new();
+        self.ask_once(MailRequest::Release, &mut released).await;
+
+        if let Some(shard) = self.first_missing(&released) {
+            let (name, lease) = (&self.caller.name, HOLD_LEASE.as_secs());
+            tracing::warn!(
+                "{name}/{shard} does not respond, and may hold its mail back for {lease} s once it does"
+            );
+        }
+    }
+
+    fn first_missing<T>(&self, responses: &BTreeMap<u32, T>) -> Option<u32> {
+        (0..self.shards).find(|shard| !responses.contains_key(shard))
     }
 
     /// Returns once each shard has served a request, with the responses in the order of the shards.
@@ -210,7 +256,7 @@ impl<'a> ServiceOperator<'a> {
         let mut responses = BTreeMap::new();
         loop {
             self.ask_once(request, &mut responses).await;
-            let Some(shard) = (0..self.shards).find(|shard| !responses.contains_key(shard)) else {
+            let Some(shard) = self.first_missing(&responses) else {
                 return Ok(responses.into_values().collect());
             };
 
@@ -244,74 +290,85 @@ impl<'a> ServiceOperator<'a> {
     }
 }
 
-/// Runs `work` for one shard of each host at a time, and returns the results in the order of the shards.
-async fn for_each_shard<T>(
-    shards: impl Iterator<Item = ShardAddress>,
-    work: &impl AsyncFn(ShardAddress) -> Result<T, Error>,
-) -> Result<Vec<T>, Error> {
+/// Runs `work` for one shard of each host at a time.
+async fn for_each_shard<Done: ShardWork<()>>(
+    shards: Vec<ShardAddress>,
+    work: impl Fn(ShardAddress) -> Done,
+) -> Result<(), Error> {
     let mut of_hosts = BTreeMap::<PeerId, Vec<ShardAddress>>::new();
-    shards.for_each(|shard| of_hosts.entry(shard.leader).or_default().push(shard));
+    shards.into_iter().for_each(|shard| of_hosts.entry(shard.leader).or_default().push(shard));
 
+    let work = &work;
     let in_turn = |shards: Vec<ShardAddress>| async move {
-        let mut results = Vec::new();
         for shard in shards {
-            results.push((shard.shard, work(shard).await?));
+            work(shard).await?;
         }
-        Ok::<_, Error>(results)
+        Ok(())
     };
-    let hosts = stream::iter(of_hosts.into_values()).map(in_turn).buffer_unordered(MAX_TRANSFERS);
-    Ok(BTreeMap::from_iter(hosts.try_concat().await?).into_values().collect())
+    stream::iter(of_hosts.into_values())
+        .map(Ok)
+        .try_for_each_concurrent(MAX_TRANSFERS, in_turn)
+        .await
+}
+
+/// Runs `work` for the shards that are `left`, until none is. It gives up once nothing but [`Error::Timeout`]
+/// has come of that for the time `limit`.
+async fn until_none_is_left<Found: ShardWork<Vec<ShardAddress>>, Done: ShardWork<()>>(
+    limit: Duration,
+    left: impl Fn() -> Found,
+    work: impl Fn(ShardAddress) -> Done,
+) -> Result<(), Error> {
+    let patience = Mutex::new(None);
+    let (work, renewed) = (&work, &patience);
+    let work = |shard| async move { work(shard).await.inspect(|()| *renewed.lock() = None) };
+
+    loop {
+        let attempt = match left().await {
+            Ok(shards) if shards.is_empty() => return Ok(()),
+            Ok(shards) => for_each_shard(shards, &work).await,
+            Err(error) => Err(error),
+        };
+        match attempt {
+            Err(Error::Timeout(cause)) => {
+                let patience = *patience.lock().get_or_insert(Patience::new(limit));
+                patience.pause(|| cause).await?;
+            }
+            outcome => outcome?,
+        }
+    }
 }
 
 /// Founds a service from a backup. `load` gives a shard the file of this number, and is repeated after
 /// [`Error::Timeout`].
 ///
 /// No host stores the founding before all shards are restored, and until then no client or mail reaches any.
-pub(crate) async fn restore(
+pub(crate) async fn restore<Loaded: ShardWork<()>>(
     caller: &HostCaller,
     hosts: usize,
     manifest: &Manifest,
     limit: Duration,
-    load: impl AsyncFn(ShardAddress, u32) -> Result<(), Error>,
+    load: impl Fn(ShardAddress, u32) -> Loaded,
 ) -> Result<(), Error> {
     let source = manifest.source();
     let founding = Founding::begin(caller, hosts, Some(source), limit).await?;
 
-    // Each shard that is restored gives the others new time.
-    let patience = Cell::new(Patience::new(OPENING));
-    let load = async |shard: ShardAddress| {
-        // A key's shard is its hash modulo the count, and the new count is a multiple of the old.
-        load(shard, shard.shard % source.shards).await?;
-        patience.set(Patience::new(OPENING));
-        Ok(())
-    };
-    let attempt = async || {
-        let (shards, is_open, unrestored) = look_at(caller, &founding).await?;
-        for_each_shard(unrestored.into_values(), &load).await?;
-        let cause =
-            || format!("the hosts of {} do not open all shards; see their logs", caller.name);
-        is_open.then_some(shards).ok_or_else(|| Error::Timeout(cause()))
-    };
-
-    let shards = loop {
-        match attempt().await {
-            Err(Error::Timeout(cause)) => patience.get().pause(|| cause).await?,
-            outcome => break outcome?,
-        }
-    };
+    // A key's shard is its hash modulo the count, and the new count is a multiple of the old.
+    let load = |shard: ShardAddress| load(shard, shard.shard % source.shards);
+    until_none_is_left(OPENING, || unrestored(caller, &founding), load).await?;
     founding.confirm().await?;
 
     // The files were saved with their holds.
-    ServiceOperator { caller, founding: founding.id, shards, limit }.release().await;
+    let Founding { id: founding, shards, .. } = founding;
+    ServiceOperator { caller, founding, shards, limit }.release().await;
     Ok(())
 }
 
-/// Returns the number of shards, true if all are open, and those that are ready for their files.
-async fn look_at(
+/// Returns the shards that are ready for their files; none only if all are open.
+async fn unrestored(
     caller: &HostCaller,
     founding: &Founding<'_>,
-) -> Result<(u32, bool, BTreeMap<u32, ShardAddress>), Error> {
-    let ask = |&host: &PeerId| async move {
+) -> Result<Vec<ShardAddress>, Error> {
+    let ask = |host: PeerId| async move {
         let status = caller.status_after(host, &HostRequest::Status).await;
         let silent = |error| {
             Error::Timeout(format!(
@@ -323,19 +380,25 @@ async fn look_at(
         Ok::<_, Error>((host, status.map_err(silent)?))
     };
 
-    let (mut shards, mut are_open, mut unrestored) = (0, true, BTreeMap::new());
-    for (leader, status) in try_join_all(founding.hosts.iter().map(ask)).await? {
+    let (mut are_open, mut unrestored) = (true, BTreeMap::new());
+    for (leader, status) in try_join_all(founding.hosts.iter().copied().map(ask)).await? {
         match status.phase {
             HostPhase::Founding { id, is_open, .. } if id == founding.id => are_open &= is_open,
             HostPhase::Founded(id) if id == founding.id => {}
             _ => return Err(broken_off(caller)),
         }
 
-        shards = status.size.shards.min(MAX_SHARDS);
-        for shard in status.unrestored.into_iter().filter(|shard| *shard < shards) {
+        for shard in status.unrestored.into_iter().filter(|shard| *shard < founding.shards) {
             let group = caller.group_id(founding.id, shard);
             unrestored.insert(shard, ShardAddress { shard, group, leader });
         }
     }
-    Ok((shards, are_open, unrestored))
+
+    if unrestored.is_empty() && !are_open {
+        let name = &caller.name;
+        return Err(Error::Timeout(format!(
+            "the hosts of {name} do not open all shards; see their logs"
+        )));
+    }
+    Ok(unrestored.into_values().collect())
 }

@@ -79,6 +79,7 @@ pub(super) async fn found(caller: &HostCaller, count: usize, limit: Duration) ->
 pub(super) struct Founding<'a> {
     caller: &'a HostCaller,
     pub(super) id: UniqueId,
+    pub(super) shards: u32,
     pub(super) hosts: Vec<PeerId>,
 }
 
@@ -95,7 +96,9 @@ impl<'a> Founding<'a> {
             Some(id) => id,
             None => begin(caller, &hosts, source).await?,
         };
-        Ok(Self { caller, id, hosts: hosts.into_keys().collect() })
+
+        let shards = hosts.values().next().map_or(0, |host| host.size.shards.min(MAX_SHARDS));
+        Ok(Self { caller, id, shards, hosts: hosts.into_keys().collect() })
     }
 
     /// Waits until all groups are open, and then has the hosts store the id. That gives access to the shards.

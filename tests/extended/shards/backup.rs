@@ -1,6 +1,10 @@
 //! Backups of all shards, and their restore.
 
-use std::{cell::RefCell, collections::BTreeMap};
+use std::{
+    cell::{Cell, RefCell},
+    collections::BTreeMap,
+    sync::Once,
+};
 
 use mosaik::{
     inspect::ServiceBackup,
@@ -88,6 +92,73 @@ fn backup_that_outlasts_the_lease_restores_each_mail_once() {
 }
 
 #[test]
+fn backup_and_restore_outlast_a_leader() {
+    simulate(1, async |simulation| {
+        let mut cluster = Cluster::founded::<Bank>(simulation, 3).await;
+        fund(&cluster.bank()).await;
+
+        let lost = cluster.report(1).led[0];
+        let crash = Once::new();
+        let before = async |shard| {
+            if shard == lost {
+                crash.call_once(|| cluster.nodes.crash(1));
+            }
+        };
+        let backup = Backup::with(&cluster.nodes[0], false, before).await.unwrap();
+
+        // The first reading of each file only checks it. Before the next, a shard's leader is cut off.
+        cluster.replace_hosts::<Bank>().await;
+        let opened = Cell::new(0);
+        let open = async |file| {
+            opened.update(|count| count + 1);
+            if opened.get() == SHARDS + 1 {
+                let leader =
+                    (4..=6).find(|node| cluster.report(*node).led.contains(&file)).unwrap();
+                let others = Vec::from_iter((4..=6).filter(|node| *node != leader));
+                cluster.nodes.partition(&[&[leader], &others]);
+            }
+            Ok(&backup.files[file as usize][..])
+        };
+        let inspector = cluster.nodes[0].inspector();
+        let restored = inspector.restore_service(&backup.manifest, key(), 3, secs(30), open);
+        let healed = async {
+            sleep(secs(60)).await;
+            cluster.nodes.heal();
+        };
+        tokio::join!(restored, healed).0.unwrap();
+        assert!(opened.get() > 2 * SHARDS, "no attempt has failed");
+        assert_funds_are_whole(&cluster.bank()).await;
+    });
+}
+
+#[test]
+fn backup_and_restore_run_in_tasks_and_one_file_is_no_whole_state() {
+    simulate(1, async |simulation| {
+        let mut cluster = Cluster::founded::<Bank>(simulation, 3).await;
+        fund(&cluster.bank()).await;
+        let operator = cluster.nodes[0].clone();
+        let discarded = tokio::spawn(async move {
+            let request = ServiceBackup::new("bank", key());
+            operator.inspector().backup_service(&request, async |_| Ok(tokio::io::sink())).await
+        });
+        assert_eq!(discarded.await.unwrap().unwrap().files.len(), SHARDS as usize);
+
+        let Backup { manifest, files } = Backup::of(&cluster.nodes[0], false).await.unwrap();
+        let error = Manifest::of_group("bank", &files[0][..]).await.unwrap_err();
+        assert!(error.to_string().contains("it is one part of a service"), "{error}");
+
+        cluster.replace_hosts::<Bank>().await;
+        let operator = cluster.nodes[0].clone();
+        let restored = tokio::spawn(async move {
+            let open = async |file| Ok(&files[file as usize][..]);
+            operator.inspector().restore_service(&manifest, key(), 3, secs(30), open).await
+        });
+        restored.await.unwrap().unwrap();
+        assert_funds_are_whole(&cluster.bank()).await;
+    });
+}
+
+#[test]
 fn backup_fails_if_its_hold_has_lapsed() {
     simulate(1, async |simulation| {
         let cut_off = async |cluster: &Cluster, shard| {
@@ -122,8 +193,11 @@ fn mail_goes_on_after_a_backup_that_is_dropped() {
         bank.transfer(from, to, 5).await.unwrap().unwrap();
         sleep(secs(10)).await;
         assert_eq!(bank.balance(to).await.unwrap(), 1000);
+        assert!(cluster.reports().iter().all(|host| host.holds_mail));
+
         sleep(secs(10)).await;
         assert_eq!(bank.balance(to).await.unwrap(), 1005);
+        assert!(cluster.reports().iter().all(|host| !host.holds_mail));
     });
 }
 
@@ -146,7 +220,7 @@ fn restore_takes_all_shards_or_none() {
         assert_fails(mixed.restore(&cluster).await, "bank/2 is damaged, or of another backup");
 
         // The last file is checked, and then vanishes.
-        let opened = std::cell::Cell::new(0);
+        let opened = Cell::new(0);
         let open = async |file| {
             opened.update(|count| count + u32::from(file == SHARDS - 1));
             let bytes = (opened.get() < 2).then(|| &backup.files[file as usize][..]);

@@ -7,11 +7,15 @@ use std::{
     time::Duration,
 };
 
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use futures::TryFutureExt;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::GroupCall;
 use crate::{
-    groups::{BackupError, Consistency, GroupKey},
+    groups::{
+        BackupError, Consistency, GroupKey,
+        commands::backup::{PART_MAGIC, check_magic},
+    },
     id::{Digest, GroupId, PeerId},
     inspect::{InspectError, InspectRefusal, Inspector},
     shards::{
@@ -49,44 +53,44 @@ impl ServiceBackup {
 
 impl Inspector {
     /// Saves all shards of a service, as `mosaik backup` does. `create` returns the writer for a shard, which
-    /// is shut down at its end. Several shards are saved at once.
+    /// is shut down at its end. Several shards are saved at once. For each further attempt at a shard,
+    /// `create` is called again, and must discard what the earlier writer has got.
     ///
     /// Commands go on, and their mail waits. If the future is dropped, it waits for up to 20 s more.
     ///
     /// # Errors
-    /// [`Error::Timeout`] if a shard is down, and [`Error::Interrupted`] if a transfer fails, or mail was not
+    /// [`Error::Timeout`] if a shard is down, and [`Error::Interrupted`] if one cannot be saved, or mail was not
     /// held back throughout. The files are then of no use.
-    pub async fn backup_service<W: AsyncWrite + Unpin>(
+    pub async fn backup_service<W: AsyncWrite + Unpin, Created: Future<Output = io::Result<W>>>(
         &self,
         request: &ServiceBackup,
-        create: impl AsyncFn(u32) -> io::Result<W>,
+        create: impl Fn(u32) -> Created,
     ) -> Result<Manifest, Error> {
         let ServiceBackup { name, key, is_final, timeout } = request;
-        let caller = self.0.parts.shards.operator(name, *key);
-        let service = ServiceOperator::find(&caller, *timeout).await?;
+        let (caller, create) = (&self.0.parts.shards.operator(name, *key), &create);
+        let service = ServiceOperator::find(caller, *timeout).await?;
 
-        let save = async |ShardAddress { shard, group, leader }| {
-            let saving = async {
+        let save = |ShardAddress { shard, group, leader }| {
+            let request = move |key| async move {
                 let mut file = HashedWriter::new(create(shard).await.map_err(InspectError::of_io)?);
-                let mut request = async |key| {
-                    self.backup(leader, group, &key, Consistency::Strong, &mut file, drop).await
-                };
-                with_either_key(&caller, &mut request).await?;
+                file.write_all(PART_MAGIC).await.map_err(InspectError::of_io)?;
+                self.backup(leader, group, &key, Consistency::Strong, &mut file, drop).await?;
                 file.shutdown().await.map_err(InspectError::of_io)?;
                 Ok(file.hash())
             };
-            saving.await.map_err(|error| interrupted(name, shard, "saved", &error))
+            with_either_key(caller, request)
+                .map_err(move |error| failure(name, shard, "saved", &error))
         };
         if !is_final {
             return service.backup(save).await;
         }
 
-        let set_frozen = async |ShardAddress { shard, group, leader }, is_frozen| {
-            let request = async |key| self.set_frozen(leader, group, &key, is_frozen).await;
+        let set_frozen = |ShardAddress { shard, group, leader }, is_frozen| {
+            let request =
+                move |key| async move { self.set_frozen(leader, group, &key, is_frozen).await };
             let verb = if is_frozen { "frozen" } else { "resumed" };
-            with_either_key(&caller, request)
-                .await
-                .map_err(|error| interrupted(name, shard, verb, &error))
+            with_either_key(caller, request)
+                .map_err(move |error| failure(name, shard, verb, &error))
         };
         service.final_backup(set_frozen, save).await
     }
@@ -100,13 +104,13 @@ impl Inspector {
     /// # Errors
     /// [`Error::Refused`] if the files or the hosts do not fit. After [`Error::Interrupted`] or
     /// [`Error::Timeout`] it may be repeated, unless a host has restarted: then empty all data directories.
-    pub async fn restore_service<R: AsyncRead + Unpin>(
+    pub async fn restore_service<R: AsyncRead + Unpin, Opened: Future<Output = io::Result<R>>>(
         &self,
         manifest: &Manifest,
         key: impl Into<OperatorKey>,
         hosts: usize,
         timeout: Duration,
-        open: impl AsyncFn(u32) -> io::Result<R>,
+        open: impl Fn(u32) -> Opened,
     ) -> Result<(), Error> {
         let name = &manifest.name;
         manifest.check()?;
@@ -122,18 +126,20 @@ impl Inspector {
             )));
         }
 
-        let caller = self.0.parts.shards.operator(name, key.into());
-        let load = async |ShardAddress { shard, group, leader }, file| {
-            let request = async |key| {
-                let reader = open(file).await.map_err(InspectError::of_io)?;
-                self.restore(leader, group, &key, reader, drop).await
+        let (caller, open) = (&self.0.parts.shards.operator(name, key.into()), &open);
+        let load = |ShardAddress { shard, group, leader }, file| {
+            let request = move |key| async move {
+                let opened = async { split_start(open(file).await?).await };
+                let (mut start, rest) = opened.await.map_err(InspectError::of_io)?;
+                if start == PART_MAGIC {
+                    start.clear();
+                }
+                self.restore(leader, group, &key, start.as_slice().chain(rest), drop).await
             };
-            with_either_key(&caller, request).await.map_err(|error| {
-                let text = format!("{name}/{shard} is not restored: {error}");
-                if may_pass(&error) { Error::Timeout(text) } else { Error::Interrupted(text) }
-            })
+            with_either_key(caller, request)
+                .map_err(move |error| failure(name, shard, "restored", &error))
         };
-        backup::restore(&caller, hosts, manifest, timeout, load).await
+        backup::restore(caller, hosts, manifest, timeout, load).await
     }
 
     /// Returns the shard for a [call](Self::call_group) of a service; `None` for a query without a key.
@@ -149,7 +155,7 @@ impl Inspector {
         call: &GroupCall,
     ) -> Result<Option<u32>, InspectError> {
         let caller = self.0.parts.shards.operator(service, key.into());
-        let request = async |key| self.call_types(host, group, &key).await;
+        let request = |key| async move { self.call_types(host, group, &key).await };
         let (kind, encoded) = call.encode_for(&with_either_key(&caller, request).await?)?;
 
         match caller.route(host, kind, encoded).await {
@@ -167,35 +173,47 @@ impl Manifest {
     /// [restored](Inspector::restore_service) as the service `name`.
     ///
     /// # Errors
-    /// If the reader fails.
+    /// If the reader fails, or does not begin as the backup of a whole group does.
     pub async fn of_group(name: &str, backup: impl AsyncRead + Unpin) -> io::Result<Self> {
+        let (start, rest) = split_start(backup).await?;
+        check_magic(&start).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+
         // A group has no mail, so any backup of it counts as final.
-        Ok(Self::new(name, vec![hash_of(backup).await?], true))
+        Ok(Self::new(name, vec![hash_of(start.as_slice().chain(rest)).await?], true))
     }
 }
 
-fn interrupted(name: &str, shard: u32, verb: &str, error: &InspectError) -> Error {
-    Error::Interrupted(format!(
-        "{name}/{shard} is not {verb}: {error}; see `mosaik status`, and repeat this"
-    ))
+/// Returns the bytes that tell the kind of a file, and the rest.
+async fn split_start<R: AsyncRead + Unpin>(mut reader: R) -> io::Result<(Vec<u8>, R)> {
+    let mut start = Vec::new();
+    (&mut reader).take(PART_MAGIC.len() as u64).read_to_end(&mut start).await?;
+    Ok((start, reader))
 }
 
-/// Returns true if a restore has met a change of leader or another attempt, or has lost its connection.
+fn failure(name: &str, shard: u32, verb: &str, error: &InspectError) -> Error {
+    let text = format!("{name}/{shard} is not {verb}: {error}");
+    if may_pass(error) { Error::Timeout(text) } else { Error::Interrupted(text) }
+}
+
+/// Returns true if a request has met a change of leader, a move or another attempt, or has lost its connection.
 fn may_pass(error: &InspectError) -> bool {
-    let passing = [BackupError::Interrupted, BackupError::Offline, BackupError::NotNew];
+    use BackupError::{GroupTerminated, Interrupted, NotNew, Offline};
     match error {
+        // The protocol of earlier releases carries only a member's text.
         InspectError::Refused(InspectRefusal::Failed(text)) => {
-            passing.iter().any(|error| error.to_string() == *text)
+            [Interrupted, Offline, NotNew, GroupTerminated]
+                .iter()
+                .any(|error| error.to_string() == *text)
         }
-        InspectError::Refused(InspectRefusal::Busy) | InspectError::Interrupted(_) => true,
+        InspectError::Refused(InspectRefusal::Busy | InspectRefusal::NotFound) => true,
         error => error.is_silence(),
     }
 }
 
 /// During a rotation, a host has one of two keys.
-async fn with_either_key<T>(
+async fn with_either_key<T, Response: Future<Output = Result<T, InspectError>>>(
     caller: &HostCaller,
-    mut request: impl AsyncFnMut(GroupKey) -> Result<T, InspectError>,
+    request: impl Fn(GroupKey) -> Response,
 ) -> Result<T, InspectError> {
     let (oldest, newer) = caller.keys();
     match (request(newer.unwrap_or(oldest)).await, newer) {

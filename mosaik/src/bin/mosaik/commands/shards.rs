@@ -1,12 +1,13 @@
 //! `found` and `retire`, and `backup` and `restore` of a sharded service.
 
 use std::{
+    fs::TryLockError,
     io,
     path::{Path, PathBuf},
     time::Duration,
 };
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use mosaik::{
     inspect::ServiceBackup,
     shards::{Error, Manifest, OperatorKey},
@@ -28,6 +29,8 @@ use crate::{
 
 /// The file that is written last into the directory of a backup.
 pub const MANIFEST: &str = "manifest.json";
+/// The file that a backup locks while it writes into its directory.
+const LOCK: &str = "backup.lock";
 
 pub async fn found(
     observer: &Observer,
@@ -79,6 +82,29 @@ fn file_of(directory: &Path, shard: u32) -> PathBuf {
     directory.join(format!("shard-{shard}.backup"))
 }
 
+/// Takes a directory for one backup, until the returned file is closed.
+fn lock(directory: &Path) -> anyhow::Result<std::fs::File> {
+    let shown = directory.display();
+    let file = std::fs::File::create(directory.join(LOCK));
+    let file = file.with_context(|| format!("cannot write into {shown}"))?;
+    match file.try_lock() {
+        Ok(()) => {}
+        Err(TryLockError::WouldBlock) => {
+            bail!("another backup writes into {shown}; name a new directory")
+        }
+        Err(TryLockError::Error(error)) => {
+            bail!("cannot lock {shown}: {error}; name a local directory")
+        }
+    }
+
+    // A failure would leave neither the earlier backup nor the new one.
+    ensure!(
+        !directory.join(MANIFEST).exists(),
+        "{shown} holds a backup already; name a new directory"
+    );
+    Ok(file)
+}
+
 pub async fn backup(
     observer: &Observer,
     service: &str,
@@ -89,10 +115,9 @@ pub async fn backup(
 ) -> anyhow::Result<()> {
     let shown = directory.display();
     ensure!(directory != "-", "{service} has a file for each shard; name a directory");
-    // A failure would leave neither the earlier backup nor the new one.
-    let path = directory.join(MANIFEST);
-    ensure!(!path.exists(), "{shown} holds a backup already; name a new directory");
     fs::create_dir_all(directory).await.with_context(|| format!("cannot create {shown}"))?;
+    let _lock = lock(directory)?;
+    let path = directory.join(MANIFEST);
     let mut partial =
         PartialFile::create(&path).await.with_context(|| format!("cannot write into {shown}"))?;
 
@@ -104,10 +129,14 @@ pub async fn backup(
     let mut request = ServiceBackup::new(service, key);
     (request.is_final, request.timeout) = (is_final, observer.wait);
     let create = async |shard| {
+        // A new file, since a write of an earlier attempt may still be under way. Creating it reports a failure.
+        let path = file_of(directory, shard);
+        let _ = fs::remove_file(&path).await;
+
         let mut options = OpenOptions::new();
         #[cfg(unix)]
         options.mode(0o600);
-        options.write(true).create(true).truncate(true).open(file_of(directory, shard)).await
+        options.write(true).create_new(true).open(path).await
     };
     let manifest = observer.inspector().backup_service(&request, create).await;
     let frozen =
@@ -175,14 +204,10 @@ pub async fn restore(
 async fn read_manifest(service: &str, path: &Path) -> anyhow::Result<Manifest> {
     let shown = path.display();
     if !path.is_dir() {
-        let name = path.file_name().unwrap_or_default().to_string_lossy();
-        let number = name.strip_prefix("shard-").and_then(|rest| rest.strip_suffix(".backup"));
-        let is_shard = number.is_some_and(|number| number.parse::<u32>().is_ok());
-        ensure!(!is_shard, "{shown} is one shard; name its directory");
         ensure!(path.is_file(), "{shown} is no file or directory");
 
         let manifest = async { Manifest::of_group(service, File::open(path).await?).await };
-        return manifest.await.with_context(|| format!("cannot read {shown}"));
+        return manifest.await.with_context(|| format!("cannot restore from {shown}"));
     }
 
     let text = fs::read(path.join(MANIFEST)).await.with_context(|| {

@@ -27,6 +27,8 @@ use crate::{
 };
 
 pub(super) const MAGIC: &[u8; 8] = b"mosaikBK";
+/// Precedes the backup of one group of a family, so that it is not taken for a whole state.
+pub(crate) const PART_MAGIC: &[u8; 8] = b"mosaikPT";
 /// The latest format version of a plain backup.
 const VERSION: u32 = 3;
 pub(super) const ENCRYPTED_VERSION: u32 = 4;
@@ -218,9 +220,20 @@ impl BackupFrame {
     }
 }
 
+/// Fails unless a file that begins so is the backup of a whole group.
+pub(crate) fn check_magic(start: &[u8]) -> Result<(), BackupError> {
+    match start.first_chunk() {
+        Some(MAGIC) => Ok(()),
+        Some(PART_MAGIC) => {
+            Err(BackupError::Damaged("it is one part of a service; restore its whole directory"))
+        }
+        _ => Err(BackupError::Damaged("it is not a backup of mosaik")),
+    }
+}
+
 fn check_version(header: &[u8; HEADER_BYTES], supported: u32) -> Result<(), BackupError> {
-    let fields = header.strip_prefix(MAGIC);
-    match fields.ok_or(BackupError::Damaged("it is not a backup of mosaik"))?.get_u32_le() {
+    check_magic(header)?;
+    match (&header[MAGIC.len()..]).get_u32_le() {
         found if (1..=supported).contains(&found) => Ok(()),
         found => Err(BackupError::FormatVersion { found, supported }),
     }

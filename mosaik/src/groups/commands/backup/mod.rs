@@ -19,10 +19,13 @@ use tokio::{
     time::timeout,
 };
 
-pub(crate) use self::restore::restore;
 use self::{
     file::{BackupContent, BackupFile},
     verify::verify_state,
+};
+pub(crate) use self::{
+    file::{PART_MAGIC, check_magic},
+    restore::restore,
 };
 use super::reads::catch_up_with_log;
 use crate::{

@@ -1,6 +1,6 @@
 //! The sharded service, its load, and its procedures.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use mosaik::{
@@ -122,18 +122,17 @@ impl DeploymentRun {
             return Ok(());
         }
         let backup = async || {
-            let pipes = [(); SHARDS as usize].map(|()| duplex(usize::MAX));
-            let (writers, readers): (Vec<_>, Vec<_>) =
-                pipes.into_iter().map(|(writer, reader)| (Some(writer), reader)).unzip();
-            let writers = Mutex::new(writers);
+            let readers = Mutex::new(BTreeMap::new());
             let create = async |shard| {
-                Ok(writers.lock().await[shard as usize].take().expect("each is saved once"))
+                let (writer, reader) = duplex(usize::MAX);
+                readers.lock().await.insert(shard, reader);
+                Ok(writer)
             };
             let manifest =
                 self.inspector.backup_service(&ServiceBackup::new(NAME, key()), create).await?;
 
             let mut files = Vec::new();
-            for mut reader in readers {
+            for mut reader in readers.into_inner().into_values() {
                 reader.read_to_end(files.push_mut(Vec::new())).await?;
             }
             Ok((manifest, files))
