@@ -9,6 +9,7 @@ mod roles;
 mod running;
 mod services;
 mod shards;
+mod small_shards;
 mod storage;
 mod tickets;
 mod upgrading;

@@ -298,6 +298,8 @@ pub enum Subcommand {
     /// Stop the node first, since a running node joins again. If the other members have restarted
     /// since it died, they have forgotten its name, so give its id. A strict group lists the
     /// removed voter as `evicted` until another node takes over its vote.
+    ///
+    /// Its shards move only by `retire`. While it holds some, this fails after the other groups.
     Remove {
         /// The first digits of its id, or its label `name`
         peer: String,

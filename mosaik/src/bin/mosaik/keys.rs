@@ -107,12 +107,8 @@ impl GroupKeys {
         let service =
             service.ok_or_else(|| anyhow!("no host of {name} has reported; check the name"))?;
 
-        let foundings = service.hosts.iter().flat_map(|host| &host.report.founding);
-        match BTreeSet::from_iter(foundings).len() {
-            1 => Ok((service, key)),
-            0 => bail!("{name} is not founded or restored yet; see `mosaik status`"),
-            _ => bail!("{name} has been founded more than once; see `mosaik status`"),
-        }
+        select::ensure_one_founding(service)?;
+        Ok((service, key))
     }
 
     /// Returns the keys that a group may have.

@@ -8,7 +8,7 @@ use mosaik::{
     PeerId, UniqueId,
     inspect::{
         DynamicValue, GroupOverview, InspectError, MemberReport, MemberRole, MemberStatus,
-        Overview, Survey,
+        Overview, ShardedOverview, Survey,
     },
     primitives::ShortFmtExt,
 };
@@ -124,6 +124,16 @@ pub fn has_service(overview: &Overview, wanted: &str) -> bool {
     let mut services = overview.sharded.iter().filter(|service| service.name == wanted);
     services
         .any(|service| !is_group || service.hosts.iter().any(|host| host.report.founding.is_ok()))
+}
+
+pub fn ensure_one_founding(service: &ShardedOverview) -> anyhow::Result<()> {
+    let name = &service.name;
+    let foundings = service.hosts.iter().flat_map(|host| &host.report.founding);
+    match BTreeSet::from_iter(foundings).len() {
+        1 => Ok(()),
+        0 => bail!("{name} is not founded or restored yet; see `mosaik status`"),
+        _ => bail!("{name} has been founded more than once; see `mosaik status`"),
+    }
 }
 
 pub fn group<'a>(overview: &'a Overview, wanted: &str) -> anyhow::Result<&'a GroupOverview> {

@@ -72,14 +72,21 @@ pub async fn remove(
         !matches!(member.role, MemberRole::Joining | MemberRole::Evicted | MemberRole::None)
     });
 
-    // An eviction alone would make no new copy.
+    // An eviction alone would make no new copy of a shard.
     let is_hosted = |service: &&ShardedOverview| {
         groups.iter().any(|(group, _)| group.sharded_service == Some(service.id))
     };
-    if let Some(ShardedOverview { name, .. }) = overview.sharded.iter().find(is_hosted) {
-        bail!("{title} holds shards; run `mosaik retire {name} {}` first", peer.fmt_short());
-    }
+    let hosted = overview.sharded.iter().find(is_hosted);
+    let ensure_no_shards = || match hosted {
+        Some(ShardedOverview { name, .. }) => {
+            bail!("{title} still holds shards; run `mosaik retire {name} {}`", peer.fmt_short())
+        }
+        None => Ok(()),
+    };
+
+    groups.retain(|(group, _)| group.sharded_service.is_none());
     if groups.is_empty() {
+        ensure_no_shards()?;
         return Ok(
             out.either(&json!([]), || out.line(format_args!("{title} is a member of no group")))?
         );
@@ -107,7 +114,7 @@ pub async fn remove(
     out.either(&evicted, || Ok(()))?;
     let left = groups.len() - evicted.len();
     ensure!(left == 0, "{title} is still in {left} of its {} groups", groups.len());
-    Ok(())
+    ensure_no_shards()
 }
 
 pub async fn may_stop(observer: &Observer, peer: &str, out: &Output) -> anyhow::Result<ExitCode> {
