@@ -75,20 +75,11 @@ fn item(
     let unused = unused(model);
     let declared = variants.iter().map(|(_, variant)| variant);
     let debug = debug(model, name, variants);
+    let allowed = super::allowed_lints();
 
     let item = quote! {
         #[doc = #doc]
-        #[allow(
-            dead_code,
-            deprecated,
-            missing_docs,
-            private_bounds,
-            private_interfaces,
-            unreachable_pub,
-            rustdoc::broken_intra_doc_links,
-            clippy::all,
-            clippy::pedantic,
-        )]
+        #allowed
         pub enum #name #generics #bounds {
             #(#declared,)*
             #unused

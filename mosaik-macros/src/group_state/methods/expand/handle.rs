@@ -68,7 +68,7 @@ fn methods(model: &Model, names: &Names, kind: Kind) -> TokenStream {
         .filter(|method| kind == Kind::Query || method.routing.is_none())
         .map(|method| self::method(model, names, method));
 
-    let allowed = super::allowed_in_methods();
+    let allowed = super::allowed_lints();
     quote! {
         #[automatically_derived]
         #allowed

@@ -93,8 +93,8 @@ fn bounded(model: &Model) -> Generics {
     generics
 }
 
-/// The lints of an `impl` block whose methods repeat the user's.
-fn allowed_in_methods() -> TokenStream {
+/// The lints of an item that repeats the user's methods.
+fn allowed_lints() -> TokenStream {
     quote! {
         #[allow(
             dead_code,

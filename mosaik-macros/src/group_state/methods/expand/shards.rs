@@ -142,7 +142,7 @@ fn client_methods(model: &Model, names: &Names, client: &Ident) -> TokenStream {
         keyless.iter().map(|method| &method.name),
     );
 
-    let allowed = super::allowed_in_methods();
+    let allowed = super::allowed_lints();
     quote! {
         #[automatically_derived]
         #allowed
