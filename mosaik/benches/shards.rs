@@ -31,7 +31,7 @@ use tokio::{runtime::Runtime, time::sleep};
 
 const CHILD: &str = "--idle-shards";
 const ACCOUNTS: u64 = 10_000;
-/// The simulated loads: the number of callers, and the transfers that each makes one after the other.
+/// The simulated loads: the number of callers, and the calls that each makes one after the other.
 const LIGHT: (u64, u64) = (1, 1000);
 const HEAVY: (u64, u64) = (256, 40);
 
@@ -93,14 +93,18 @@ fn main() {
 
     let mut figures = Figures::from_args("shards");
     growth(&mut figures);
-    for (name, load) in [("messages/light", LIGHT), ("messages/heavy", HEAVY)] {
-        if figures.wants(name) {
-            let count =
-                |is_sharded| simulate(1, |simulation| messages(simulation, is_sharded, load));
-            figures.single_pair(name, Unit::Count, Goal::Ratio(3.0), count(true), count(false));
+    for (name, load) in [("light", LIGHT), ("heavy", HEAVY)] {
+        for (calls, has_mail) in [("deposits", false), ("transfers", true)] {
+            let name = format!("messages/{name}-{calls}");
+            if figures.wants(&name) {
+                let [ours, twin] = [true, false].map(|is_sharded| {
+                    simulate(1, |simulation| messages(simulation, is_sharded, has_mail, load))
+                });
+                figures.single_pair(&name, Unit::Count, Goal::Ratio(3.0), ours, twin);
+            }
         }
     }
-    if figures.wants("rate") {
+    if figures.wants("rate/deposits") || figures.wants("rate/transfers") {
         runtime().block_on(rates(&mut figures));
     }
     if figures.wants("idle") {
@@ -161,7 +165,7 @@ async fn traffic_of<E: std::fmt::Debug>(
     let load = async || {
         try_join_all((0..callers).map(&caller)).await.expect("the wallet is online");
         // The last mail and its acknowledgements.
-        sleep(Duration::from_millis(500)).await;
+        sleep(Duration::from_millis(2500)).await;
         Vec::from_iter(nodes.iter().map(|node| simulation.traffic(node)))
     };
 
@@ -177,8 +181,8 @@ fn growth(figures: &mut Figures) {
     for (hosts, goal) in [(12, 0.35), (48, 0.1)] {
         let name = format!("growth/{hosts}-hosts");
         if figures.wants(&name) {
-            let twin = *twin.get_or_insert_with(|| simulate(1, |it| busiest_host(it, 3)));
-            let ours = simulate(1, |it| busiest_host(it, hosts));
+            let busiest_of = |hosts| simulate(1, |simulation| busiest_host(simulation, hosts));
+            let (twin, ours) = (*twin.get_or_insert_with(|| busiest_of(3)), busiest_of(hosts));
             for (at, what) in ["sent", "state"].into_iter().enumerate() {
                 let name = format!("{name}-{what}");
                 figures.single_pair(&name, Unit::Bytes, Goal::Ratio(goal), ours[at], twin[at]);
@@ -208,20 +212,32 @@ async fn busiest_host(simulation: Simulation, hosts: usize) -> [f64; 2] {
 }
 
 /// Returns the messages of three hosts and the client.
-async fn messages(simulation: Simulation, is_sharded: bool, load: (u64, u64)) -> f64 {
+async fn messages(
+    simulation: Simulation,
+    is_sharded: bool,
+    has_mail: bool,
+    load: (u64, u64),
+) -> f64 {
+    macro_rules! call {
+        ($wallet:ident) => {
+            async |from, to| match has_mail {
+                true => $wallet.transfer(from, to).await,
+                false => $wallet.deposit(from).await,
+            }
+        };
+    }
+
     let sent = if is_sharded {
         let nodes = simulated_nodes(&simulation, 3).await;
         let _hosts = found::<Wallet32>(&nodes).await;
         let wallet = nodes[0].shards().client::<Wallet32>(key());
-        traffic_of(&simulation, &nodes, load, async |from, to| wallet.transfer(from, to).await)
-            .await
+        traffic_of(&simulation, &nodes, load, call!(wallet)).await
     } else {
         let nodes = simulation.nodes_with_disks(4).await;
         let _members = Vec::from_iter(nodes[1..].iter().map(|node| WholeWallet::join(node, key())));
         let wallet = WholeWallet::client(&nodes[0], key());
         wallet.online().await;
-        traffic_of(&simulation, &nodes, load, async |from, to| wallet.transfer(from, to).await)
-            .await
+        traffic_of(&simulation, &nodes, load, call!(wallet)).await
     };
     sent.iter().map(|[messages, _]| *messages as f64).sum()
 }
