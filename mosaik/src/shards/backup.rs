@@ -4,7 +4,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use futures::{StreamExt, TryStreamExt, future::try_join_all, stream, stream::FuturesUnordered};
+use futures::{StreamExt, future::try_join_all, stream, stream::FuturesUnordered};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -51,7 +51,7 @@ impl Manifest {
     pub(crate) fn check(&self) -> Result<(), Error> {
         Err(Error::Refused(if !(1..=VERSION).contains(&self.version) {
             format!(
-                "the manifest has format version {}, and this release of mosaik reads version {VERSION}; \
+                "the manifest has format version {}, and this release of mosaik reads up to {VERSION}; \
                 run the release that made it",
                 self.version
             )
@@ -290,7 +290,7 @@ impl<'a> ServiceOperator<'a> {
     }
 }
 
-/// Runs `work` for one shard of each host at a time.
+/// Runs `work` for one shard of each host at a time. A failure at one host does not cancel the others' work.
 async fn for_each_shard<Done: ShardWork<()>>(
     shards: Vec<ShardAddress>,
     work: impl Fn(ShardAddress) -> Done,
@@ -305,10 +305,8 @@ async fn for_each_shard<Done: ShardWork<()>>(
         }
         Ok(())
     };
-    stream::iter(of_hosts.into_values())
-        .map(Ok)
-        .try_for_each_concurrent(MAX_TRANSFERS, in_turn)
-        .await
+    let hosts = stream::iter(of_hosts.into_values()).map(in_turn).buffer_unordered(MAX_TRANSFERS);
+    hosts.collect::<Vec<_>>().await.into_iter().collect()
 }
 
 /// Runs `work` for the shards that are `left`, until none is. It gives up once nothing but [`Error::Timeout`]

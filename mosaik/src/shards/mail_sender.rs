@@ -61,6 +61,10 @@ impl<M: Sharded> ShardMail for TypedMember<M> {
     }
 
     fn serve(self: Arc<Self>, request: MailRequest) -> BoxFuture<'static, Option<MailStatus>> {
+        if request == MailRequest::Status {
+            *self.core().service::<LastStatusRequest>().0.lock() = Some(Instant::now());
+        }
+
         Box::pin(async move {
             let (methods, upkeep) = match (M::__MAIL, request) {
                 (None, _) | (_, MailRequest::Status) => return self.status(),
@@ -75,6 +79,11 @@ impl<M: Sharded> ShardMail for TypedMember<M> {
         })
     }
 }
+
+/// While an operator asks, acknowledgements do not pause. A final backup needs a moment at which no shard has
+/// mail, and timers may send some all the time.
+#[derive(Default)]
+struct LastStatusRequest(Mutex<Option<Instant>>);
 
 /// A member that is not confirmed may have computed other mail than its group.
 fn committed_mail<M: Sharded>(member: &TypedMember<M>) -> Option<Mailbox<MailOf<M>>> {
@@ -231,7 +240,9 @@ impl<M: Sharded> MailSender<M> {
         let left = self.acknowledge_at.saturating_duration_since(Instant::now());
         let is_filling =
             delivered.iter().any(|(receiver, _)| mailbox.waiting_for(*receiver) >= CAPACITY / 4);
-        if !left.is_zero() && !is_filling {
+        let asked_at = *self.member.core().service::<LastStatusRequest>().0.lock();
+        let is_awaited = asked_at.is_some_and(|at| at.elapsed() < ACKNOWLEDGE_PAUSE);
+        if !left.is_zero() && !is_filling && !is_awaited {
             return Some(left);
         }
 

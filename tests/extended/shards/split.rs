@@ -200,6 +200,25 @@ fn final_backup_waits_for_the_mail() {
 }
 
 #[test]
+fn final_backup_finds_a_moment_between_two_mails() {
+    simulate(1, async |simulation| {
+        let cluster = Cluster::founded::<Bank>(simulation, 3).await;
+        let bank = cluster.bank();
+        let accounts = fund(&bank).await;
+
+        let backup = async {
+            sleep(secs(5)).await;
+            Backup::of(&cluster.nodes[0], true).await
+        };
+        tokio::select! {
+            () = transfer_for_ever(&bank, &accounts, 1) => unreachable!(),
+            backup = backup => assert!(backup.unwrap().manifest.is_final),
+        }
+        assert_funds_are_whole(&bank).await;
+    });
+}
+
+#[test]
 fn final_backup_fails_if_the_service_is_resumed_meanwhile() {
     simulate(1, async |simulation| {
         let cluster = Cluster::founded::<Bank>(simulation, 3).await;

@@ -57,7 +57,10 @@ impl NotesKeeper {
     ) {
         {
             let mut notes = cx.core.membership().notes.lock();
-            if store.is_some() {
+            if cx.config().is_instance() {
+                // Its owner asks again. A peer's notes would revive an eviction that the leader has withdrawn.
+                notes.evictions.clear();
+            } else if store.is_some() {
                 notes.evictions.clone_from(evictions.requested());
             }
             if *notes == self.published {

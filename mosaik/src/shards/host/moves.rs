@@ -138,7 +138,7 @@ async fn evict(core: Arc<MemberState>, peer: PeerId) {
     if let Err(error) = core.operate(Operation::Evict(peer)).await {
         tracing::debug!(%error, "{} has not evicted {} yet", core.config().title.name, peer.fmt_short());
     }
-    // It fails at once while no learner can take the vote.
+    // It may have failed at once, for lack of a learner that can take the vote.
     sleep(STEP_PAUSE).await;
 }
 

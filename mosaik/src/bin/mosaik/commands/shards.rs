@@ -204,6 +204,11 @@ pub async fn restore(
 async fn read_manifest(service: &str, path: &Path) -> anyhow::Result<Manifest> {
     let shown = path.display();
     if !path.is_dir() {
+        // In version 1, only its name tells a shard's file from a group's.
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let number = name.strip_prefix("shard-").and_then(|rest| rest.strip_suffix(".backup"));
+        let is_shard = number.is_some_and(|number| number.parse::<u32>().is_ok());
+        ensure!(!is_shard, "{shown} is one shard; name its directory");
         ensure!(path.is_file(), "{shown} is no file or directory");
 
         let manifest = async { Manifest::of_group(service, File::open(path).await?).await };

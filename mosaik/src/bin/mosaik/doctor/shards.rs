@@ -35,7 +35,7 @@ pub fn is_moving(group: &GroupOverview, member: &MemberOverview) -> bool {
 }
 
 /// Returns true if all nodes of a group are dead, and were hosts of a service that is whole without them. A
-/// restore leaves such groups in the catalog, which has no names of groups.
+/// restore leaves such groups in the catalog. That has no names of groups, so it may also be another one.
 pub(super) fn is_left_behind(
     overview: &Overview,
     service: &ShardedOverview,
@@ -71,10 +71,10 @@ fn check_former_hosts(
         groups.len()
     );
     let advice = format!(
-        "if {name} was restored since, never start them with their shards, or it would run twice. A dead \
-        node leaves the catalog after 5 min"
+        "if {name} was restored since, never start them with their shards, or it would run twice. \
+        Otherwise start them. A dead node leaves the catalog after 5 min"
     );
-    (!groups.is_empty()).then(|| Finding::warning(CHECK, text, advice))
+    (!groups.is_empty()).then(|| Finding::problem(CHECK, text, advice))
 }
 
 /// Says once what would otherwise be said of each shard.
