@@ -240,7 +240,7 @@ async fn wallet_is_founded_grows_loses_a_host_is_rolled_out_shrinks_and_is_resto
     let process = Process::start(&mut wallet.node("--role api --http 127.0.0.1:0")).unwrap();
     assert_coins_add_up(address_of(&process), "restored").await;
 
-    let status = outcome(&mut wallet.mosaik("status")).await.1;
+    let status = outcome(&mut observing(&wallet.name, &wallet.entry, "status")).await.1;
     assert!(
         status.contains("former hosts of wallet") && !status.contains("no member of"),
         "{status}"
