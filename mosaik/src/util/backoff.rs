@@ -1,4 +1,4 @@
-//! Pauses that double between the attempts of something that keeps failing.
+//! Pauses that grow between the attempts of something that keeps failing.
 
 use std::time::Duration;
 
@@ -39,6 +39,12 @@ impl Iterator for Backoff {
     fn next(&mut self) -> Option<Duration> {
         Some(self.pause())
     }
+}
+
+/// Returns the pause before the next look at something that has taken `waited` so far. Its end is then seen an
+/// eighth late at most, where doubling pauses could double the wait.
+pub(crate) fn pause_after(waited: Duration, shortest: Duration, longest: Duration) -> Duration {
+    (waited / 8).max(shortest).min(longest)
 }
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ use crate::{
         types::{ids::IncarnationId, index::Index},
     },
     schema,
-    util::{backoff::Backoff, sync::Mutex},
+    util::{backoff::pause_after, sync::Mutex},
 };
 
 /// After this time without a request, the client greets the leader before it sends a call. So a call
@@ -173,7 +173,7 @@ impl ClientSender {
         let core = &connection.core;
         let queue = connection.core.queue();
         let consensus = core.config().consensus();
-        let mut backoff = Backoff::new(RETRY_PAUSE, consensus.heartbeat_interval / 2);
+        let mut failing_since = None;
 
         loop {
             while queue.is_empty() && self.route.member().is_some() {
@@ -188,7 +188,7 @@ impl ClientSender {
             let members_changed = connection.members.changed();
             let Err(error) = self.step().await else {
                 core.set_client_presence(Presence::Online);
-                backoff.reset();
+                failing_since = None;
                 continue;
             };
             connection.health.on_failure(&error);
@@ -196,7 +196,13 @@ impl ClientSender {
 
             self.route = Route::Unknown;
             let is_idle = queue.is_empty();
-            let pause = if is_idle { consensus.lease() } else { backoff.pause() };
+            let pause = if is_idle {
+                failing_since = None;
+                consensus.lease()
+            } else {
+                let waited = failing_since.get_or_insert_with(Instant::now).elapsed();
+                pause_after(waited, RETRY_PAUSE, consensus.heartbeat_interval / 2)
+            };
             tokio::select! {
                 () = sleep(core.random().jittered(pause, 0.5)) => {}
                 () = members_changed, if error == ClientError::NoMembers => {}

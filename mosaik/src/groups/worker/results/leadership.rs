@@ -8,15 +8,18 @@ use std::{
 use tokio::time::Instant;
 
 use super::{ResultsInputs, checkpoints::Checkpoints, report_recomputed};
-use crate::groups::{
-    member::results::{
-        Build, CLOSED, LeaderClaim, ResultsEntry, StateSource, Succession, SuccessionView,
+use crate::{
+    groups::{
+        member::results::{
+            Build, CLOSED, LeaderClaim, ResultsEntry, StateSource, Succession, SuccessionView,
+        },
+        types::{
+            ids::MemberId,
+            index::{Index, Term},
+        },
+        worker::ticks::{OPENING, TICK},
     },
-    types::{
-        ids::MemberId,
-        index::{Index, Term},
-    },
-    worker::ticks::{OPENING, TICK},
+    util::backoff::pause_after,
 };
 
 /// The time after its start for which a member waits for absent voters, before it computes commands anew.
@@ -25,6 +28,8 @@ const ABSENT_VOTERS: Duration = Duration::from_secs(10);
 /// build change that exceeds it, writes go on for four times as long, and the next has twice the time.
 const BUILD_CHANGE_PAUSE: Duration = Duration::from_secs(10);
 const HASHES: u32 = 20;
+/// The pause between two steps of a build change that has just begun.
+const SHORTEST_STEP: Duration = Duration::from_millis(2);
 
 /// A build change that is under way. Commands are held.
 #[derive(Clone, Copy, Debug)]
@@ -42,6 +47,8 @@ pub(super) struct Leadership {
     pub(super) claim: LeaderClaim,
     /// The build with a majority beside which this member was given the lead on purpose.
     tolerated: Option<Build>,
+    /// The other build that has a majority, and the time since which it has that.
+    challenged: Option<(Build, Instant)>,
     /// True once an operator has accepted the results of a closed group.
     pub(super) is_accepted: bool,
     build_change: Option<BuildChange>,
@@ -89,14 +96,18 @@ impl Leadership {
 
         let is_outstanding =
             |(number, until)| number == next_number(view) && Instant::now() < until;
+        // No event tells of the successor's progress, and callers wait meanwhile.
+        let pause = self.build_change.map_or(OPENING, |change| {
+            pause_after(change.started_at.elapsed(), SHORTEST_STEP, OPENING)
+        });
         if self.transfer.strong_count() > 0 || self.proposed.is_some_and(is_outstanding) {
-            return Some(OPENING);
+            return Some(pause);
         }
 
         let was_closed = std::mem::take(&mut self.claim).is_closed;
         if let Some(build_change) = self.build_change {
             self.continue_build_change(inputs, view, checkpoints, build_change).await;
-            return Some(OPENING);
+            return Some(pause);
         }
 
         if !is_confirmed {
@@ -130,6 +141,7 @@ impl Leadership {
     ) -> Option<Duration> {
         let challenger = view.challenger();
         self.tolerated.take_if(|build| Some(*build) != challenger);
+        self.challenged.take_if(|(build, _)| Some(*build) != challenger);
         let Some(challenger) = challenger else {
             self.trial = None;
             return None;
@@ -140,6 +152,14 @@ impl Leadership {
         if self.tolerated.is_some() || !is_willing {
             self.claim.declines = Some(challenger);
             return None;
+        }
+
+        // The member that makes the majority has just started. Writes go on while it connects and catches up.
+        let (_, since) = self.challenged.get_or_insert((challenger, Instant::now()));
+        let left =
+            inputs.cx.config().consensus().heartbeat_interval.saturating_sub(since.elapsed());
+        if !left.is_zero() {
+            return Some(left);
         }
 
         if let Some(to) = view.successor(challenger)
