@@ -125,7 +125,7 @@ impl<'a> ServiceOperator<'a> {
                 }
             };
             let files = tokio::select! {
-                files = self.save_all(&save) => files?,
+                files = self.at_each_leader(&save) => files?,
                 never = renewals => never,
             };
 
@@ -147,11 +147,8 @@ impl<'a> ServiceOperator<'a> {
     ) -> Result<Manifest, Error> {
         let name = &self.caller.name;
         let patience = Patience::new(self.limit);
-        let set_frozen = &set_frozen;
-        let set_all = |shards: Vec<(ShardAddress, MailStatus)>, is_frozen| {
-            let shards = shards.into_iter().map(|(shard, _)| shard).collect();
-            for_each_shard(shards, move |shard| set_frozen(shard, is_frozen))
-        };
+        let freeze = |shard| set_frozen(shard, true);
+        let resume = |shard| set_frozen(shard, false);
         let sender = |shards: &[(ShardAddress, MailStatus)]| {
             shards.iter().find(|(_, mail)| mail.waiting > 0).map(|(shard, _)| shard.shard)
         };
@@ -162,11 +159,11 @@ impl<'a> ServiceOperator<'a> {
             let mut shards = self.ask_all(MailRequest::Status).await?;
             if sender(&shards).is_none() {
                 may_be_frozen = true;
-                set_all(shards, true).await?;
+                self.at_each_leader(&freeze).await?;
                 shards = self.ask_all(MailRequest::Status).await?;
             }
             let Some(sender) = sender(&shards) else {
-                let files = self.save_all(&save).await?;
+                let files = self.at_each_leader(&save).await?;
                 // Another operator may have resumed the service meanwhile.
                 let after = self.ask_all(MailRequest::Status).await?;
                 self.ensure_unchanged(&shards, &after, |mail| mail.last_sent)?;
@@ -175,7 +172,7 @@ impl<'a> ServiceOperator<'a> {
 
             // A frozen shard takes no mail.
             if std::mem::take(&mut may_be_frozen) {
-                set_all(shards, false).await?;
+                self.at_each_leader(&resume).await?;
             }
             let waits_for = || {
                 format!(
@@ -187,26 +184,26 @@ impl<'a> ServiceOperator<'a> {
         }
     }
 
-    /// Saves each shard at its current leader, and returns the hashes of the files.
-    async fn save_all<Saved: ShardWork<Digest>>(
+    /// Runs `work` for each shard at its current leader, and returns the results in the order of the shards.
+    async fn at_each_leader<T, Done: ShardWork<T>>(
         &self,
-        save: &impl Fn(ShardAddress) -> Saved,
-    ) -> Result<Vec<Digest>, Error> {
-        let files = &Mutex::new(BTreeMap::new());
-        let unsaved = || async move {
+        work: &impl Fn(ShardAddress) -> Done,
+    ) -> Result<Vec<T>, Error> {
+        let results = &Mutex::new(BTreeMap::new());
+        let left = || async move {
             let shards = self.ask_all(MailRequest::Status).await?;
-            let files = files.lock();
+            let results = results.lock();
             let shards = shards.into_iter().map(|(shard, _)| shard);
-            Ok(shards.filter(|shard| !files.contains_key(&shard.shard)).collect())
+            Ok(shards.filter(|shard| !results.contains_key(&shard.shard)).collect())
         };
-        let save = |shard: ShardAddress| async move {
-            let file = save(shard).await?;
-            files.lock().insert(shard.shard, file);
+        let work = |shard: ShardAddress| async move {
+            let result = work(shard).await?;
+            results.lock().insert(shard.shard, result);
             Ok(())
         };
 
-        until_none_is_left(self.limit, unsaved, save).await?;
-        Ok(files.lock().values().copied().collect())
+        until_none_is_left(self.limit, left, work).await?;
+        Ok(std::mem::take(&mut *results.lock()).into_values().collect())
     }
 
     /// Fails if this part of a shard's status has changed while the shards were saved.
@@ -290,7 +287,7 @@ impl<'a> ServiceOperator<'a> {
     }
 }
 
-/// Runs `work` for one shard of each host at a time. A failure at one host does not cancel the others' work.
+/// Runs `work` for one shard of each host at a time. [`Error::Timeout`] at one host does not cancel the others' work.
 async fn for_each_shard<Done: ShardWork<()>>(
     shards: Vec<ShardAddress>,
     work: impl Fn(ShardAddress) -> Done,
@@ -305,8 +302,17 @@ async fn for_each_shard<Done: ShardWork<()>>(
         }
         Ok(())
     };
-    let hosts = stream::iter(of_hosts.into_values()).map(in_turn).buffer_unordered(MAX_TRANSFERS);
-    hosts.collect::<Vec<_>>().await.into_iter().collect()
+    let mut hosts =
+        stream::iter(of_hosts.into_values()).map(in_turn).buffer_unordered(MAX_TRANSFERS);
+
+    let mut outcome = Ok(());
+    while let Some(of_host) = hosts.next().await {
+        match of_host {
+            Err(Error::Timeout(_)) => outcome = of_host,
+            other => other?,
+        }
+    }
+    outcome
 }
 
 /// Runs `work` for the shards that are `left`, until none is. It gives up once nothing but [`Error::Timeout`]

@@ -131,7 +131,7 @@ async fn file_of_a_group_is_split_and_that_of_a_shard_is_not() {
     succeeds(&mut scores.mosaik("backup scores halves")).await;
 
     fs::copy(scores.path("halves/shard-0.backup"), scores.path("half")).unwrap();
-    fails(&mut scores.mosaik("restore scores half --hosts 1"), "one part of a service").await;
+    fails(&mut scores.mosaik("restore scores half --hosts 1"), "one part of a larger backup").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -7,10 +7,12 @@ use std::{
 };
 
 use mosaik::{
+    Digest,
     inspect::ServiceBackup,
     shards::{Error, Manifest},
     testing::simulate,
 };
+use serde_json::json;
 use tokio::io::{AsyncReadExt, duplex};
 
 use super::*;
@@ -132,6 +134,26 @@ fn backup_and_restore_outlast_a_leader() {
 }
 
 #[test]
+fn backup_of_version_1_is_restored() {
+    simulate(1, async |simulation| {
+        let mut cluster = Cluster::founded::<Bank>(simulation, 3).await;
+        fund(&cluster.bank()).await;
+
+        // Its files had no mark.
+        let marked = Backup::of(&cluster.nodes[0], false).await.unwrap().files.into_iter();
+        let files =
+            Vec::from_iter(marked.map(|file| file.strip_prefix(b"mosaikPT").unwrap().to_vec()));
+        let hashes = Vec::from_iter(files.iter().map(|file| Digest::hash(file)));
+        let manifest = json!({ "version": 1, "name": "bank", "is_final": false, "files": hashes });
+        let manifest = serde_json::from_value(manifest).unwrap();
+
+        cluster.replace_hosts::<Bank>().await;
+        Backup { manifest, files }.restore(&cluster).await.unwrap();
+        assert_funds_are_whole(&cluster.bank()).await;
+    });
+}
+
+#[test]
 fn backup_and_restore_run_in_tasks_and_one_file_is_no_whole_state() {
     simulate(1, async |simulation| {
         let mut cluster = Cluster::founded::<Bank>(simulation, 3).await;
@@ -145,7 +167,7 @@ fn backup_and_restore_run_in_tasks_and_one_file_is_no_whole_state() {
 
         let Backup { manifest, files } = Backup::of(&cluster.nodes[0], false).await.unwrap();
         let error = Manifest::of_group("bank", &files[0][..]).await.unwrap_err();
-        assert!(error.to_string().contains("it is one part of a service"), "{error}");
+        assert!(error.to_string().contains("it is one part of a larger backup"), "{error}");
 
         cluster.replace_hosts::<Bank>().await;
         let operator = cluster.nodes[0].clone();

@@ -139,6 +139,9 @@ pub async fn backup(
         options.write(true).create_new(true).open(path).await
     };
     let manifest = observer.inspector().backup_service(&request, create).await;
+    if manifest.is_err() {
+        out.note("see `mosaik status`, and repeat this");
+    }
     let frozen =
         if is_final { format!(", and may be frozen until {resume}") } else { String::new() };
     let manifest = manifest.with_context(|| format!("{service} is not saved{frozen}"))?;

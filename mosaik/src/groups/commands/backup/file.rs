@@ -224,9 +224,9 @@ impl BackupFrame {
 pub(crate) fn check_magic(start: &[u8]) -> Result<(), BackupError> {
     match start.first_chunk() {
         Some(MAGIC) => Ok(()),
-        Some(PART_MAGIC) => {
-            Err(BackupError::Damaged("it is one part of a service; restore its whole directory"))
-        }
+        Some(PART_MAGIC) => Err(BackupError::Damaged(
+            "it is one part of a larger backup; restore its whole directory",
+        )),
         _ => Err(BackupError::Damaged("it is not a backup of mosaik")),
     }
 }
