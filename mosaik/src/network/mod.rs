@@ -327,8 +327,8 @@ impl Network {
     ///
     /// # Errors
     /// A [`GroupFailure`](crate::groups::GroupFailure) as soon as a group or collection fails that the node has
-    /// opened before this call, or any shard of such a host, and the [`Error`] of [`closed`](Self::closed). They
-    /// end a program, so they share one type; `downcast_ref` tells them apart.
+    /// opened before this call, and the [`Error`] of [`closed`](Self::closed). They end a program, so they share
+    /// one type; `downcast_ref` tells them apart. A [host](Self::host) counts with the shards that it gets later.
     pub async fn run<T>(&self, handles: T) -> anyhow::Result<()> {
         let _handles = handles;
         tokio::select! {

@@ -302,7 +302,7 @@ pub(super) async fn retire(
                 Some(Retirement::BelowQuorum(left)) => {
                     return Err(Error::Refused(format!(
                         "without {short}, {name} would have {left} running hosts, which is fewer than its \
-                        quorum; start another host first"
+                        quorum; start another host, and wait until `mosaik status` counts it"
                     )));
                 }
                 Some(Retirement::UnderWay { is_host: false, .. }) if !was_host => {

@@ -113,6 +113,8 @@ impl Inspector {
 
     /// Has the leader of a group [`evict`](crate::Group::evict) a member.
     ///
+    /// A shard bars no voter: it fails unless a learner takes the vote. It succeeds for a node that is no member.
+    ///
     /// # Errors
     /// As [`Inspector::step_down`].
     pub async fn evict(

@@ -35,12 +35,10 @@ pub async fn run(
         let group = (!is_service).then(|| keys.select(&overview, function)).transpose()?;
         let is_collection = group.is_some_and(|group| group.is_collection);
         ensure!(!is_collection, "{function} is a collection; use `get`, `put` and `del`");
-        if let Some(id) = group.and_then(|group| group.sharded_service) {
-            let mut services = overview.sharded.iter();
-            services
-                .find(|service| service.id == id)
-                .map(select::ensure_one_founding)
-                .transpose()?;
+        if let Some(id) = group.and_then(|group| group.sharded_service)
+            && let Some(service) = overview.sharded.iter().find(|service| service.id == id)
+        {
+            select::ensure_one_founding(service)?;
         }
 
         let (method, arguments) = arguments.split_first().context("name a method of the group")?;

@@ -52,7 +52,10 @@ pub async fn evict(
     };
 
     evicting.await.with_context(|| format!("{title} was not evicted from {name}"))?;
-    Ok(format!("{title} was evicted from {name}"))
+    // A shard also succeeds for a node that it has never had.
+    let outcome =
+        if group.sharded_service.is_some() { "is no member of" } else { "was evicted from" };
+    Ok(format!("{title} {outcome} {name}"))
 }
 
 pub async fn remove(

@@ -18,6 +18,9 @@ use crate::{
     select,
 };
 
+/// The most reasons that are shown of a node that is not ready. A host may have one for each shard.
+const MAX_REASONS: usize = 5;
+
 pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     let checks = SettingsCheck { observer, survey, overview: observer.overview(survey) };
     let Overview { streams, functions, groups, .. } = &checks.overview;
@@ -274,11 +277,12 @@ impl SettingsCheck<'_> {
             self.overview.groups.iter().map(|group| (group.id, group.title.clone())).collect();
         findings.extend(self.differing_options(&names));
         findings.extend(self.split_groups(&names));
-        for group in &self.overview.groups {
-            let mut services = self.overview.sharded.iter();
-            if !services.any(|service| shards::is_left_behind(&self.overview, service, group)) {
-                findings.extend(self.group(group));
-            }
+
+        let services = self.overview.sharded.iter();
+        let left_behind = services.flat_map(|service| shards::left_behind(&self.overview, service));
+        let left_behind = BTreeSet::from_iter(left_behind.map(|group| group.id));
+        for group in self.overview.groups.iter().filter(|group| !left_behind.contains(&group.id)) {
+            findings.extend(self.group(group));
         }
 
         for (peer, member) in self.members() {
@@ -568,11 +572,12 @@ impl SettingsCheck<'_> {
             .iter()
             .filter(|peer| !peer.unready.is_empty() && !is_command(peer, self.survey));
         let findings = unready.map(|peer| {
-            let text = format!(
-                "{} is not ready: {}",
-                self.observer.title(&peer.id),
-                peer.unready.join("; ")
-            );
+            let (shown, others) = peer.unready.split_at(peer.unready.len().min(MAX_REASONS));
+            let mut text =
+                format!("{} is not ready: {}", self.observer.title(&peer.id), shown.join("; "));
+            if !others.is_empty() {
+                text += &format!("; and {} more, which `mosaik describe` lists", others.len());
+            }
             Finding::warning(
                 "ready",
                 text,

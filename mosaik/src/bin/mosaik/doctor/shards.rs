@@ -34,25 +34,28 @@ pub fn is_moving(group: &GroupOverview, member: &MemberOverview) -> bool {
         && matches!(member.role, MemberRole::Joining | MemberRole::Learner)
 }
 
-/// Returns true if all nodes of a group are dead, and were hosts of a service that is whole without them. A
-/// restore leaves such groups in the catalog. That has no names of groups, so it may also be another one.
-pub(super) fn is_left_behind(
-    overview: &Overview,
+/// Returns the groups whose nodes are all dead, and were hosts of a service that is whole without them. A
+/// restore leaves such groups in the catalog. That has no names of groups, so they may also be others.
+pub(super) fn left_behind<'a>(
+    overview: &'a Overview,
     service: &ShardedOverview,
-    group: &GroupOverview,
-) -> bool {
-    let is_former_host = |member: &MemberOverview| {
-        let own = overview.groups.iter().filter(|own| own.sharded_service == Some(service.id));
-        member.status == MemberStatus::Unreachable
-            && overview
-                .peers
-                .iter()
-                .any(|peer| peer.id == member.peer && peer.tags.contains(&service.id))
-            && own.flat_map(|own| &own.members).all(|current| current.peer != member.peer)
+) -> Vec<&'a GroupOverview> {
+    if service.shards.contains(&None) {
+        return Vec::new();
+    }
+
+    let hosts = overview.peers.iter().filter(|peer| peer.tags.contains(&service.id));
+    let mut former = BTreeSet::from_iter(hosts.map(|peer| peer.id));
+    let own = overview.groups.iter().filter(|group| group.sharded_service == Some(service.id));
+    for member in own.flat_map(|group| &group.members) {
+        former.remove(&member.peer);
+    }
+
+    let is_former = |member: &MemberOverview| {
+        member.status == MemberStatus::Unreachable && former.contains(&member.peer)
     };
-    service.shards.iter().all(Option::is_some)
-        && group.reported_by.is_none()
-        && group.members.iter().all(is_former_host)
+    let groups = overview.groups.iter().filter(|group| !group.members.is_empty());
+    groups.filter(|group| group.members.iter().all(is_former)).collect()
 }
 
 fn check_former_hosts(
@@ -61,8 +64,7 @@ fn check_former_hosts(
     service: &ShardedOverview,
 ) -> Option<Finding> {
     let name = &service.name;
-    let groups = overview.groups.iter().filter(|group| is_left_behind(overview, service, group));
-    let groups = Vec::from_iter(groups);
+    let groups = left_behind(overview, service);
     let members = groups.iter().flat_map(|group| &group.members);
     let hosts = observer.titles(BTreeSet::from_iter(members.map(|member| &member.peer)));
 
@@ -165,7 +167,7 @@ fn check_hosts(observer: &Observer, service: &ShardedOverview) -> Vec<Finding> {
 
     if hosts.iter().any(|(_, host)| host.holds_mail) {
         let text = format!(
-            "{name} holds its mail back during a backup, and for 20 s after one that has died"
+            "{name} holds its mail back during a backup, and briefly after one that has died"
         );
         findings.push(Finding::note(CHECK, text));
     }
