@@ -1,11 +1,31 @@
+#![allow(unused_variables)]
+
 #[mosaik::group_state("a", quorum = elastic, storage = "memory", shards = 4, key = u32)]
+#[derive(Clone, Default)]
 struct Elastic;
 
+#[mosaik::group_state]
+impl Elastic {
+    #[key(account)]
+    pub fn deposit(&mut self, account: u32) {}
+}
+
 #[mosaik::group_state("b", quorum = 3, shards = 4, key = u32, zone = "billing", clients = Staff, max_voters = 5)]
+#[derive(Clone, Default)]
 struct Guarded;
 
+#[mosaik::group_state]
+impl Guarded {
+    #[key(account)]
+    pub fn deposit(&mut self, account: u32) {}
+}
+
 #[mosaik::group_state("c", quorum = 3, shards = 4)]
+#[derive(Clone, Default)]
 struct NoKey;
+
+#[mosaik::group_state]
+impl NoKey {}
 
 #[mosaik::group_state("d", quorum = 3, shards = 4, key = u32)]
 struct Generic<T>(T);
