@@ -23,6 +23,7 @@ struct LocalNodeState {
 
 impl LocalNode {
     #[cfg(test)]
+    #[cfg(feature = "macros")]
     pub(crate) fn link(&self, peer: &PeerId) -> Option<crate::transport::Link> {
         self.0.transport.link(peer)
     }

@@ -169,6 +169,7 @@ impl Link {
 
     /// Opens a stream of a kind that no version has.
     #[cfg(test)]
+    #[cfg(feature = "macros")]
     pub(crate) async fn open_unknown(&self) -> (SendStream, RecvStream) {
         let (mut send, recv) = self.open_untagged(StreamKind::Discovery).await.unwrap();
         send.write_all_chunks(&mut [Bytes::from_static(&[u8::MAX])]).await.unwrap();
