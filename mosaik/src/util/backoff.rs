@@ -41,8 +41,8 @@ impl Iterator for Backoff {
     }
 }
 
-/// Returns the pause before the next look at something that has taken `waited` so far. Its end is then seen an
-/// eighth late at most, where doubling pauses could double the wait.
+/// Returns the pause before the next look at something that has taken `waited` so far. Between its limits, the
+/// pause adds an eighth to the wait, where doubling pauses could double it.
 pub(crate) fn pause_after(waited: Duration, shortest: Duration, longest: Duration) -> Duration {
     (waited / 8).max(shortest).min(longest)
 }
