@@ -198,7 +198,9 @@ impl Availability<'_> {
     fn offline_reason(&self, outage: Option<String>) -> Unready {
         let name = self.cx.name();
         if self.active.is_some_and(|active| active.view().is_stalled) {
-            return Unready::Waiting(format!("{name} waits for `apply` to return, or a query"));
+            return Unready::Waiting(format!(
+                "{name} waits for `apply` to return, a query, or memory"
+            ));
         }
         if self.cx.core.results().read(ResultsState::is_closed) {
             return Unready::Waiting(format!("{name} {CLOSED}"));

@@ -546,7 +546,8 @@ impl RaftStateMachine<Types> for Machine {
 
                     if let Some(wait) = self.replicated()?.wait_for_memory() {
                         self.answer(&mut responders)?;
-                        let wait = self.outlets.calls.count_wait(self.limits.query_wait, wait);
+                        let wait =
+                            self.outlets.calls.count_memory_wait(self.limits.query_wait, wait);
                         Box::pin(self.tasks.token().run_until_cancelled(wait)).await;
                     }
 

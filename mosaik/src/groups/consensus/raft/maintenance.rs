@@ -167,7 +167,12 @@ impl MaintenanceTask {
         let has_unapplied = self.applied.borrow().entry < self.log.last_entry();
         let is_stalled = stall.check(has_unapplied, Instant::now());
         if self.contact.set_stalled(is_stalled) {
-            if is_stalled {
+            if is_stalled && stall.waits_for_memory() {
+                tracing::error!(
+                    "the member is offline while its commands wait for a snapshot or a digest to free \
+                    memory; give the process more memory"
+                );
+            } else if is_stalled {
                 let limit = self.timing.stall_limit();
                 tracing::error!(
                     ?limit,

@@ -1,4 +1,4 @@
-//! Detects a state machine whose `apply` does not return, or waits for a query that does not.
+//! Detects a state machine whose `apply` does not return, or that waits too long for a query or for memory.
 //!
 //! Heartbeats would go on meanwhile. A member that is stalled neither claims to lead nor stands for
 //! election, so the others replace it. It keeps its log, which it could not do by restarting.
@@ -7,7 +7,7 @@ use std::{
     pin::pin,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -20,13 +20,19 @@ const CHECKS: u32 = 4;
 
 /// Counts the starts and the ends of calls to `apply`: it is odd during one. Clones share it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct ApplyCounter(Arc<AtomicU64>);
+pub(super) struct ApplyCounter(Arc<Calls>);
+
+#[derive(Debug, Default)]
+struct Calls {
+    count: AtomicU64,
+    waits_for_memory: AtomicBool,
+}
 
 impl ApplyCounter {
     pub(super) fn count<T>(&self, apply: impl FnOnce() -> T) -> T {
-        self.0.fetch_add(1, Relaxed);
+        self.0.count.fetch_add(1, Relaxed);
         let output = apply();
-        self.0.fetch_add(1, Relaxed);
+        self.0.count.fetch_add(1, Relaxed);
         output
     }
 
@@ -41,10 +47,21 @@ impl ApplyCounter {
             return output;
         }
 
-        self.0.fetch_add(1, Relaxed);
+        self.0.count.fetch_add(1, Relaxed);
         let output = wait.await;
-        self.0.fetch_add(1, Relaxed);
+        self.0.count.fetch_add(1, Relaxed);
         output
+    }
+
+    /// Like [`Self::count_wait`], for a wait whose remedy is more memory.
+    pub(super) async fn count_memory_wait(
+        &self,
+        allowed: Duration,
+        wait: impl Future<Output = ()>,
+    ) {
+        self.0.waits_for_memory.store(true, Relaxed);
+        self.count_wait(allowed, wait).await;
+        self.0.waits_for_memory.store(false, Relaxed);
     }
 }
 
@@ -69,10 +86,14 @@ impl StallDetector {
         self.due
     }
 
+    pub(super) fn waits_for_memory(&self) -> bool {
+        self.counter.0.waits_for_memory.load(Relaxed)
+    }
+
     /// Returns true if one call has lasted for the limit. Schedules the next check while entries are
     /// left to apply.
     pub(super) fn check(&mut self, has_unapplied: bool, now: Instant) -> bool {
-        let count = self.counter.0.load(Relaxed);
+        let count = self.counter.0.count.load(Relaxed);
         let is_same_call = count % 2 == 1 && count == self.last_count;
         self.last_count = count;
         self.repeats = if is_same_call { self.repeats.saturating_add(1) } else { 0 };

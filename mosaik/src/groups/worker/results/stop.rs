@@ -40,7 +40,7 @@ pub(in crate::groups::worker) async fn snapshot_at_stop(
 async fn store_state(cx: &WorkerContext, node: &RaftNode, store: &DiskStore) -> Result<(), String> {
     let view = node.current_view().clone();
     if view.is_stalled {
-        return Err("`apply` has not returned".into());
+        return Err("it waits for `apply` to return, a query, or memory".into());
     }
 
     node.hold_commands(true);

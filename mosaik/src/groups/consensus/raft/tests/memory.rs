@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Cluster, files::on_disks, state::adding};
 use crate::{
-    groups::{consensus::raft::RaftLimits, replica::state::LogPayload},
+    groups::{consensus::raft::RaftLimits, replica::state::LogPayload, tests::logged::LogLines},
     system::{
         disk::{Disk, DiskCondition},
         memory::MemoryReport,
@@ -70,6 +70,11 @@ async fn entries_wait_for_memory_and_are_applied_afterwards() {
     cluster.add(2).await;
     sleep(Duration::from_secs(1)).await;
     assert_eq!(short.get().index, 0);
+
+    let (lines, _keeping) = LogLines::keep();
+    sleep(RaftLimits::default().query_wait * 3).await;
+    let errors = lines.take().concat();
+    assert!(errors.contains("more memory") && !errors.contains("`apply`"), "{errors}");
 
     shortage.cancel();
     assert_eq!(cluster.agree(2).await.sum, 3);
