@@ -212,8 +212,8 @@ impl Shards {
     /// A retired host gets no copy again, also after a restart. With an empty data directory it is a new one.
     ///
     /// # Errors
-    /// [`Error::Refused`] if the peer is no host, or fewer hosts than the quorum would remain, and
-    /// [`Error::Timeout`] after `timeout`.
+    /// [`Error::Refused`] if the peer is no host, or if fewer hosts than the quorum would remain and no other
+    /// joins within 5 s. [`Error::Timeout`] after `timeout`.
     pub async fn retire(
         &self,
         name: &str,

@@ -23,6 +23,8 @@ use crate::{
 const PAUSE: Duration = Duration::from_millis(100);
 /// The time in which the hosts must open their groups.
 pub(super) const OPENING: Duration = Duration::from_secs(120);
+/// The time in which the directory counts a host that has just started. Its rounds are a second apart.
+const JOINING: Duration = Duration::from_secs(5);
 /// The most groups that an error names.
 const MAX_NAMED: usize = 5;
 
@@ -292,6 +294,7 @@ pub(super) async fn retire(
     let (name, short) = (&caller.name, host.fmt_short());
     let work = async {
         let patience = Patience::new(limit);
+        let successor_due = Instant::now() + limit.min(JOINING);
         let mut was_host = false;
         let mut waits_for = format!(
             "no host that leads {name}/directory responds; check the name, the key and `mosaik status`"
@@ -299,6 +302,10 @@ pub(super) async fn retire(
 
         loop {
             match request_retirement(caller, host).await {
+                Some(Retirement::BelowQuorum(_)) if Instant::now() < successor_due => {
+                    sleep(PAUSE).await;
+                    continue;
+                }
                 Some(Retirement::BelowQuorum(left)) => {
                     return Err(Error::Refused(format!(
                         "without {short}, {name} would have {left} running hosts, which is fewer than its \

@@ -48,6 +48,22 @@ fn added_host_takes_its_share_and_a_retired_one_hands_it_over() {
 }
 
 #[test]
+fn host_is_retired_right_after_its_successor_has_started() {
+    simulate(1, async |simulation| {
+        let mut cluster = Cluster::founded::<Bank>(simulation, 3).await;
+        let bank = cluster.bank();
+        fund(&bank).await;
+
+        for old in 1..=3 {
+            cluster.add(1).await;
+            cluster.retire(old).await.unwrap();
+            cluster.kill(old);
+        }
+        assert_funds_are_whole(&bank).await;
+    });
+}
+
+#[test]
 fn short_stop_moves_nothing_and_a_long_one_is_repaired() {
     simulate(1, async |simulation| {
         let mut cluster = Cluster::founded::<Bank>(simulation, 4).await;
