@@ -1,4 +1,4 @@
-use mosaik::{Network, shards::Mail};
+use mosaik::{Network, groups::ClientOf, pipelines::End, shards::Mail};
 
 #[mosaik::group_state("wallet", quorum = 3, shards = 4, key = String)]
 #[derive(Clone, Default)]
@@ -34,7 +34,13 @@ fn command_without_a_key(network: &Network) {
 }
 
 fn as_one_group(network: &Network) {
+    let _ = network.join::<Wallet>();
+    let _ = network.client::<Wallet>();
     let _ = network.reader::<Wallet>();
+}
+
+fn as_the_end_of_a_pipeline(shard: &ClientOf<Wallet>) {
+    let _ = End::method(&**shard, |wallet, player| wallet.calls_a_handler(player));
 }
 
 fn main() {}

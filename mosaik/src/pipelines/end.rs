@@ -20,7 +20,7 @@ use crate::{
         Access, CommandError, GroupCaller, GroupLink, Quorum, StateMachine,
         handles::{
             link::{CommandMode, GroupRoute},
-            typed::{self, GroupStateImplBlock},
+            typed::{self, GroupStateImplBlock, SingleGroup},
         },
     },
     id::GroupId,
@@ -47,7 +47,7 @@ impl<Arg: Send + 'static, Ret: Send + 'static> End<Arg, Ret> {
 
     /// Like [`End::command`], for a method of a `#[group_state]`. The closure calls it on the handle that
     /// it gets, and does nothing else: `End::method(&*chain, |chain, tx| chain.submit(tx))`.
-    pub fn method<M: GroupStateImplBlock, Fut>(
+    pub fn method<M: GroupStateImplBlock + SingleGroup, Fut>(
         group: &impl GroupLink<Machine = M>,
         call: fn(&M::HandleOver<PipelineLink<M>>, Arg) -> Fut,
     ) -> Self
@@ -165,6 +165,10 @@ impl GroupEnd {
         if self.caller.config().quorum == Quorum::Elastic {
             Some(
                 "an elastic group may reorder or drop commands after a split; give it a strict quorum, such as `quorum = 3`",
+            )
+        } else if self.caller.config().is_instance() {
+            Some(
+                "one shard would get the items of all keys; end in a function that calls the service",
             )
         } else if self.has_once_key {
             Some("all items would share the key of `once`; pass the handle without it")

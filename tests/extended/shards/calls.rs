@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use futures::{FutureExt, TryStreamExt, future::join_all};
 use mosaik::{
     groups::{CommandError, JoinError, QueryError},
+    pipelines::{End, SubmitError},
     shards::Error,
     testing::simulate,
 };
@@ -144,4 +145,19 @@ fn other_shards_serve_while_one_and_the_directory_are_down() {
 async fn builder_refuses_to_join_a_sharded_type_as_one_group(node: Network) {
     let joined = node.groups().with_key(key()).with_state_machine(Bank::default()).try_join();
     assert_eq!(joined.unwrap_err(), JoinError::NotSingle);
+}
+
+#[test]
+fn pipeline_refuses_to_end_in_one_shard() {
+    simulate(1, async |simulation| {
+        let cluster = Cluster::founded::<Bank>(simulation, 3).await;
+        let shard = cluster.bank().shard(0).await.unwrap();
+        let end = End::command(&*shard, |account| BankCommand::Deposit { account, coins: 1 });
+
+        let pipeline = cluster.nodes[0].pipelines().builder::<u32, BankReply>("deposits").open(end);
+        let refusal = pipeline.submit(7_u32).await.err();
+        assert!(
+            matches!(refusal, Some(SubmitError::Unusable(7, why)) if why.contains("one shard"))
+        );
+    });
 }

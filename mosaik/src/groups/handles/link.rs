@@ -142,6 +142,11 @@ impl<M: GroupStateImplBlock> Client<M> {
 pub type ClientOf<M> = <M as GroupStateImplBlock>::HandleOver<Client<M>>;
 
 /// Creates the [clients](Client) of a `#[group_state]`. It is a trait so that a type's own `client` wins.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` has no client of a single group",
+    note = "it needs `#[mosaik::group_state]` on the type and on its `impl` block, and no `shards`",
+    note = "call a type with `shards` through `network.sharded_client::<{Self}>()`"
+)]
 pub trait Connect: GroupStateStruct + GroupStateImplBlock + SingleGroup {
     /// Returns a client that proves the group's key, and shows the tickets that members need.
     #[must_use]
@@ -182,6 +187,11 @@ pub type GroupReaderOf<M> = <M as GroupStateImplBlock>::HandleOver<GroupReader<M
 
 /// Creates the [readers](GroupReader) of a `#[group_state]`. It is a trait so that a type's own `reader`
 /// wins.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` has no readers",
+    note = "it needs `#[mosaik::group_state]` on the type and on its `impl` block, and no `shards`",
+    note = "query a type with `shards` through `network.sharded_client::<{Self}>()`"
+)]
 pub trait Observe: GroupStateStruct + GroupStateImplBlock + SingleGroup {
     /// Joins the group as an observer. It needs the key and the tickets of a member.
     #[must_use = "the group is left when its last handle is dropped"]
@@ -207,6 +217,11 @@ pub trait Observe: GroupStateStruct + GroupStateImplBlock + SingleGroup {
 impl<M: GroupStateStruct + GroupStateImplBlock + SingleGroup> Observe for M {}
 
 /// Opens a `#[group_state]` with further options. It is a trait so that a type's own functions win.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` cannot be joined as a single group",
+    note = "it needs `#[mosaik::group_state]` on the type and on its `impl` block, and no `shards`",
+    note = "open a type with `shards` by `network.host::<{Self}>()`"
+)]
 pub trait Configure: GroupStateStruct + GroupStateImplBlock + SingleGroup {
     /// Like the generated `join`. `configure` gets a builder with the attribute's options.
     ///
