@@ -92,7 +92,7 @@ pub(crate) struct RaftView {
     /// True if, within the last lease, a leader had contact with all members, or another member
     /// with its leader.
     pub(crate) is_healthy: bool,
-    /// True while a call of `apply` has lasted too long.
+    /// True while a call of `apply`, or its wait for a query or for memory, has lasted too long.
     pub(crate) is_stalled: bool,
 }
 
