@@ -83,6 +83,17 @@ async fn namesakes_that_only_join_are_told_apart_and_not_advised_to_recover() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn node_with_many_reasons_not_to_be_ready_shows_five() {
+    let name = unique_name();
+    let node = lone(&name).join_only().build().await.unwrap();
+    let keys = ["a", "b", "c", "d", "e", "f", "g"].map(GroupKey::from_secret);
+    let _pieces = keys.map(|key| Piece::join(&node, key));
+
+    let (_, status, _) = outcome(&mut observing(&name, &node, "status --json")).await;
+    assert_has(&status, &["; and 2 more, which `mosaik describe` lists"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn restore_of_a_node_fails_if_a_waiting_group_gets_no_file() {
     let directory = private_dir().unwrap();
     let run = async |configure: fn(NetworkBuilder) -> NetworkBuilder,

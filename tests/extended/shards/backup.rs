@@ -134,6 +134,40 @@ fn backup_and_restore_outlast_a_leader() {
 }
 
 #[test]
+fn recovered_shards_pass_mail_and_are_saved_without_their_directory() {
+    simulate(1, async |simulation| {
+        let mut cluster = Cluster::founded::<Bank>(simulation, 3).await;
+        let bank = cluster.bank();
+        let accounts = fund(&bank).await;
+        let transfer_between_all = async || {
+            for (from, to) in accounts.iter().zip(accounts.iter().cycle().skip(1)) {
+                assert!(bank.transfer(*from, *to, 1).await.unwrap().unwrap());
+            }
+            assert_funds_are_whole(&bank).await;
+        };
+        transfer_between_all().await;
+
+        // The survivor must have all commands, or `recover` would lose some.
+        sleep(secs(2)).await;
+        cluster.kill(2);
+        cluster.kill(3);
+        sleep(secs(10)).await;
+        let (inspector, survivor) = (cluster.nodes[0].inspector(), cluster.nodes[1].local().id());
+        for group in &cluster.report(1).groups[..SHARDS as usize] {
+            inspector.recover(survivor, *group, &key()).await.unwrap();
+        }
+        transfer_between_all().await;
+
+        let backup = Backup::of(&cluster.nodes[0], false).await.unwrap();
+        assert_eq!(cluster.report(1).moving, None, "the directory has a leader");
+        drop(bank);
+        cluster.replace_hosts::<Bank>().await;
+        backup.restore(&cluster).await.unwrap();
+        assert_funds_are_whole(&cluster.bank()).await;
+    });
+}
+
+#[test]
 fn backup_of_version_1_is_restored() {
     simulate(1, async |simulation| {
         let mut cluster = Cluster::founded::<Bank>(simulation, 3).await;

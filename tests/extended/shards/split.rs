@@ -1,7 +1,10 @@
 //! Splitting and migrating by a restore.
 
+use std::cell::Cell;
+
 use futures::TryStreamExt;
 use mosaik::{
+    groups::MemberRefusal,
     shards::{Manifest, Split},
     testing::simulate,
 };
@@ -59,6 +62,8 @@ bank!(Six [quorum = 3, shards = 6, key = u32, retain = Self::retain] {}
 bank!(Mailing [quorum = 3, shards = 32, key = u32, retain = Self::retain, version = 1, compatible_with = 0] {
         #[serde(default)]
         mail: Mail<Self>,
+        #[serde(default)]
+        ticks: u64,
     }
     #[key(account)] fn deposit(account);
 
@@ -69,8 +74,14 @@ bank!(Mailing [quorum = 3, shards = 32, key = u32, retain = Self::retain, versio
     }
 
     /// If it ran before the restore, its shard would refuse that.
-    #[timer(every = "1m")]
-    fn tick(&mut self) {}
+    #[timer(every = "2s")]
+    fn tick(&mut self) {
+        self.ticks += 1;
+    }
+
+    pub fn ticks(&self) -> u64 {
+        self.ticks
+    }
 
     #[mail(to)]
     fn credit(&mut self, to: u32) {
@@ -130,6 +141,35 @@ fn group_that_is_split_into_32_applies_no_once_call_twice() {
         assert_eq!((first.shard(), *first), (0, 0));
         bank.give(1, 2).await.unwrap();
         within(async { while bank.deposit(2, 0).await.unwrap() != 2 {} }).await;
+    });
+}
+
+#[test]
+fn timer_runs_in_each_shard_once_that_is_restored() {
+    simulate(1, async |simulation| {
+        let mut cluster = two_shards(simulation).await;
+        let Backup { manifest, files } = Backup::of(&cluster.nodes[0], true).await.unwrap();
+        cluster.replace_hosts::<Mailing>().await;
+
+        // The first reading of each file only checks it. At the next, shards wait for theirs.
+        let opened = Cell::new(0);
+        let open = async |file| {
+            if opened.replace(opened.get() + 1) == files.len() {
+                sleep(secs(5)).await;
+            }
+            Ok(&files[file as usize][..])
+        };
+        let inspector = cluster.nodes[0].inspector();
+        inspector.restore_service(&manifest, key(), 3, secs(30), open).await.unwrap();
+
+        let bank = cluster.nodes[0].shards().client::<Mailing>(key());
+        sleep(secs(2)).await;
+        let before = bank.ticks().await.unwrap();
+        sleep(secs(6)).await;
+        for (before, after) in before.into_iter().zip(bank.ticks().await.unwrap()) {
+            // The queries take time too.
+            assert!((3..=4).contains(&(after - before)), "from {before} to {after}");
+        }
     });
 }
 
@@ -215,6 +255,37 @@ fn final_backup_finds_a_moment_between_two_mails() {
             backup = backup => assert!(backup.unwrap().manifest.is_final),
         }
         assert_funds_are_whole(&bank).await;
+    });
+}
+
+#[test]
+fn final_backup_outlasts_a_host_that_dies_between_two_freezes() {
+    simulate(1, async |simulation| {
+        let cluster = Cluster::founded::<Bank>(simulation, 3).await;
+        let bank = cluster.bank();
+        let accounts = fund(&bank).await;
+
+        // A host's shards are frozen one after the other.
+        let host = &cluster.nodes[1];
+        let (_, first) = cluster.leader(cluster.report(1).led[0]).await;
+        let is_frozen = async || {
+            let members = host.inspector().status(host.local().id()).await.unwrap().members;
+            let member = members.iter().find(|member| member.declaration.id == first).unwrap();
+            member.operation.refusal == Some(MemberRefusal::Frozen)
+        };
+        let crash = async {
+            while !is_frozen().await {
+                sleep(Duration::from_millis(1)).await;
+            }
+            cluster.nodes.crash(1);
+        };
+        let (backup, ()) = tokio::join!(Backup::of(&cluster.nodes[0], true), within(crash));
+
+        assert!(backup.unwrap().manifest.is_final);
+        for account in accounts {
+            let error = bank.deposit(account, 1).await.unwrap_err().to_string();
+            assert!(error.contains("frozen"), "{error}");
+        }
     });
 }
 
