@@ -153,6 +153,24 @@ pub fn files_in(folder: &Path) -> Vec<PathBuf> {
     entries.flat_map(|path| if path.is_dir() { files_in(&path) } else { vec![path] }).collect()
 }
 
+/// Copies the files of a data directory, and makes the copies private, which git does not keep.
+///
+/// # Panics
+/// If one cannot be copied.
+pub fn copy_data_dir(from: &Path, to: &Path) {
+    for file in files_in(from) {
+        let copy = to.join(file.strip_prefix(from).expect("a file of the directory"));
+        let folder = copy.parent().expect("a folder");
+        fs::create_dir_all(folder).expect("a new folder");
+        fs::copy(&file, &copy).expect("a copy");
+
+        if cfg!(unix) {
+            unix::set_mode(folder, 0o700).expect("a private folder");
+            unix::set_mode(&copy, 0o600).expect("a private file");
+        }
+    }
+}
+
 /// A builder for a node on loopback that finds no other by itself.
 pub fn lone(network: &str) -> NetworkBuilder {
     use mosaik::discovery::Config;

@@ -8,6 +8,7 @@ mod goals;
 mod mail;
 mod placement;
 mod split;
+mod stored;
 mod types;
 
 use std::{collections::BTreeSet, time::Duration};

@@ -1,6 +1,7 @@
 //! Files that an earlier version wrote must open in every later one. They are in `tests/stored/`, a
 //! folder for each format version, and are never changed. The backups in `4` have version 2: they
-//! are from `mosaik storage check --backup`. Those in `5` have version 3.
+//! are from `mosaik storage check --backup`. Those in `5` have version 3. Version 6 is encrypted, and
+//! tested in `zones/stored.rs`.
 
 use std::{
     fs,
@@ -18,7 +19,7 @@ use mosaik::{
 use mosaik_tests::{secs, within};
 use tokio::time::sleep;
 
-use super::{DiskNodes, copy, files, key, on_disks};
+use super::{DiskNodes, copy, key, on_disks};
 
 #[mosaik::replicated("tests.every-kind", storage = "disk", snapshot_every = 16)]
 struct EveryKind {
@@ -204,8 +205,7 @@ fn assert_whole(kinds: &EveryKindWriter, notes: &StoredNotesHandle) {
 
 #[test]
 fn directories_and_backups_of_every_format_open_whole() {
-    assert!(stored().join("1").exists());
-    for version in files(&stored()) {
+    for version in ["1", "2", "3", "4", "5"].map(|version| stored().join(version)) {
         let of_shelf = fs::read(version.join("shelf.backup")).ok();
         assert!(of_shelf.is_some() || !version.ends_with("5"));
         on_disks(0, async |disks| {

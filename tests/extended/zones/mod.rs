@@ -8,6 +8,7 @@ mod marker;
 mod panics;
 mod refusals;
 mod renewals;
+mod stored;
 mod streams;
 
 use mosaik::{
