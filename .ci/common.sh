@@ -48,7 +48,7 @@ trap 'exit 143' TERM HUP
 
 # Builds go to a folder that outlasts the clone, so a machine compiles third-party crates only once.
 use_lasting_build_folder() {
-    # The workspaces of releases have their own profiles, with an incremental cache.
+    # Whatever the environment says: an incremental cache would take many gigabytes.
     export CARGO_INCREMENTAL=0
     export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-${XDG_CACHE_HOME:-$HOME/.cache}/mosaik-ci}
     mkdir -p "$CARGO_TARGET_DIR"

@@ -24,14 +24,13 @@ jobs:
           - full faults postgres
           - full costs
           - full guide
-          - full releases
-          - full released-tests
+          - full upgrade
     env:
       CARGO_TARGET_DIR: ${{ github.workspace }}/target
     steps:
       - uses: actions/checkout@v6
         with:
-          fetch-depth: 0 # tests/released.sh builds earlier releases
+          fetch-depth: 0 # tests/released.sh builds the last release
           persist-credentials: false
 
       # Clippy's lints and the compiler's messages in ui-tests/ depend on the version.

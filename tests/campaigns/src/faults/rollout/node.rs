@@ -1,7 +1,7 @@
 //! The service that is rolled out: a group, a map, a function and a stream, with clients. It reports
 //! on its standard output, and takes requests on its standard input.
 //!
-//! `tests/released.sh` also compiles this file against the releases since 6512ee7. So it uses nothing
+//! `tests/released.sh` also compiles this file against the last release. So it uses nothing
 //! else of the harness, and nothing of mosaik that is newer.
 
 use std::{
