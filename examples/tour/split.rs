@@ -5,8 +5,8 @@ use std::{thread, time::Duration};
 
 use anyhow::{Context, anyhow};
 use mosaik::{
-    collections::{CollectionEvent, CollectionEvents, Map},
-    groups::ChangedCommand,
+    collections::{CollectionConfig, CollectionEvent, CollectionEvents, Map},
+    groups::{ChangedCommand, Quorum},
     testing::{Faults, Simulation, simulate},
 };
 use tokio::time::{Instant, timeout};
@@ -18,8 +18,9 @@ type Seats = Map<u8, String>;
 pub fn run(story: &mut Story) -> anyhow::Result<()> {
     story.chapter("The network is partitioned, and both sides continue");
     story.text(
-        "Two nodes, ida and jon, share a map of seats. Partitioning a real network takes \
-         privileges, so these two run on mosaik's simulated network, in virtual time.",
+        "Two nodes, ida and jon, share a map of seats. By default a side without a majority would \
+         wait, but this map has an elastic quorum. Partitioning a real network takes privileges, \
+         so these two run on mosaik's simulated network, in virtual time.",
     );
     on_simulation(async |simulation| split(story, simulation).await)
 }
@@ -40,7 +41,9 @@ pub fn on_simulation(
 async fn split(story: &mut Story, simulation: Simulation) -> anyhow::Result<()> {
     let nodes = [simulation.builder().build().await?, simulation.builder().build().await?];
     nodes[1].discovery().dial(nodes[0].local().addr()).await;
-    let [ida, jon] = nodes.each_ref().map(|node| Seats::writer(node, "tour.seats"));
+    let elastic = || CollectionConfig::default().with_quorum(Quorum::Elastic);
+    let open = |node| Seats::writer_with_config(node, "tour.seats", elastic());
+    let [ida, jon] = nodes.each_ref().map(open);
     ida.when().online().await;
     jon.when().reaches(ida.insert(1, "the usher".into()).await?).await;
 

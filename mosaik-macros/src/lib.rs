@@ -98,7 +98,8 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | Option, above the type | Meaning |
 /// |---|---|
 /// | `quorum = 3` | three members found the group, and ever after a majority must agree; must be odd. Below it, the group stops |
-/// | `quorum = elastic` | one member is enough, and the group goes on 15 s after it has lost its majority; when two halves meet, the commands of one are replayed on the other, and `GroupEvent::Replayed` lists those whose results differ |
+/// | `quorum = majority` | one member founds the group, which grows and shrinks with its members, and stops below a majority of its voters; when two that were founded apart meet, the commands of one are replayed on the other, and `GroupEvent::Replayed` lists those whose results differ |
+/// | `quorum = elastic` | like `majority`, but the group goes on 15 s after it has lost its majority, on both sides of a split |
 /// | `on_rivals = "keep-winner"` | no replay: the half with the longer log is kept, and `GroupEvent::Merged` counts what the other lost; default `"replay"` |
 /// | `rebuild = restate` | a `fn(&Self) -> Vec<LedgerCommand>` that restates the state, for halves that were founded apart and no longer have their commands; equal states must give the same order, so sort what a `HashMap` yields |
 /// | `storage = "disk"` | `"disk"` survives a restart of all members, `"memory"` does not; default: the node's `--storage` |
@@ -153,8 +154,8 @@ pub fn group_state(attribute: TokenStream, item: TokenStream) -> TokenStream {
 ///
 /// | Option | Meaning |
 /// |---|---|
-/// | `quorum = 3` | three writers found it, and ever after a majority must agree; must be odd. `elastic` if not given: one is enough |
-/// | `on_rivals = "keep-winner"` | when two elastic halves meet, the writes of one are dropped; default `"replay"` |
+/// | `quorum = 3` | three writers found it, and ever after a majority must agree; must be odd. `majority` if not given: one founds it, and a minority waits. With `elastic`, a minority goes on after 15 s |
+/// | `on_rivals = "keep-winner"` | when two halves meet, the writes of one are dropped; default `"replay"` |
 /// | `storage = "disk"` | `"disk"` survives a restart of all members, `"memory"` does not; default: the node's `--storage` |
 /// | `max_voters = 5` | how many writers vote; further ones learn |
 /// | `expected_founders = 20` | the most writers that may start it together, with a strict quorum; a majority of them founds it. Needed above 5 with `quorum = 3` |
@@ -171,7 +172,7 @@ pub fn group_state(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `ready = false` | the node's readiness does not depend on this struct |
 /// | `crate = ::path` | where a renamed mosaik is found |
 ///
-/// A field of the type `Topic<T>` or `Locks<K>` needs a `quorum`. `#[topic(keep = "7d")]` limits a topic's
+/// A field of the type `Topic<T>` or `Locks<K>` needs a number as its `quorum`. `#[topic(keep = "7d")]` limits a topic's
 /// items, as `#[outbox]` does.
 ///
 /// Generates `World::writer` and `World::reader`, and the types `WorldWriter` and `WorldReader`, with

@@ -1,6 +1,7 @@
 //! The options of `#[group_state(…)]`.
 
 use proc_macro2::{Span, TokenStream};
+use quote::quote;
 use syn::{Expr, ExprPath, Lit, LitInt, Type};
 
 use crate::{
@@ -32,9 +33,11 @@ pub(crate) const UPGRADE: &str = "upgrade = \"by-hand\"";
 const SHARDS: &str = "shards = 32";
 const KEY: &str = "key = Player";
 const RETAIN: &str = "retain = keep_own_accounts";
-const TWO_WAYS: &str = "say who must agree, in one of two ways:\n\
+const THREE_WAYS: &str = "say who must agree, in one of three ways:\n\
     - `quorum = 3`: three members found the group, and a majority decides ever after; below it, \
     the group stops\n\
+    - `quorum = majority`: one member founds the group, and a majority of its members decides; \
+    below it, the group stops\n\
     - `quorum = elastic`: one member is enough; both sides of a long split go on, and the commands \
     of one are replayed on the other when they meet";
 
@@ -104,11 +107,31 @@ pub(super) struct Sharding {
 
 pub(crate) enum Quorum {
     Strict(Expr),
+    /// `elastic`, or `majority`, which founds and merges in the same way.
     Elastic {
+        needs_majority: bool,
         keeps_winner: bool,
     },
     /// Reported.
     Unknown,
+}
+
+impl Quorum {
+    /// Returns the calls on a group's builder or a collection's configuration.
+    pub(crate) fn calls(&self, private: &TokenStream) -> TokenStream {
+        match self {
+            Self::Strict(count) => quote!(.with_quorum(#private::groups::Quorum::Strict(#count))),
+            Self::Elastic { needs_majority, keeps_winner } => {
+                let quorum = if *needs_majority { quote!(Majority) } else { quote!(Elastic) };
+                let rule = if *keeps_winner { quote!(KeepWinner) } else { quote!(Replay) };
+                quote! {
+                    .with_quorum(#private::groups::Quorum::#quorum)
+                    .on_rivals(#private::groups::OnRivals::#rule)
+                }
+            }
+            Self::Unknown => TokenStream::new(),
+        }
+    }
 }
 
 pub(crate) enum Storage {
@@ -120,8 +143,8 @@ pub(crate) enum Storage {
 impl quote::ToTokens for Storage {
     fn to_tokens(&self, tokens: &mut TokenStream) {
         tokens.extend(match self {
-            Self::Memory => quote::quote!(Memory),
-            Self::Disk => quote::quote!(Disk),
+            Self::Memory => quote!(Memory),
+            Self::Disk => quote!(Disk),
         });
     }
 }
@@ -141,7 +164,7 @@ pub(super) fn of_definition(tokens: TokenStream, errors: &mut Errors) -> (Option
     };
     // One in a wrong form is reported already.
     if options.lacks("quorum") {
-        errors.at_span(Span::call_site(), TWO_WAYS);
+        errors.at_span(Span::call_site(), THREE_WAYS);
     }
     let quorum = quorum(&options, max_voters.as_ref(), errors);
 
@@ -265,17 +288,23 @@ pub(super) fn of_methods(tokens: TokenStream, errors: &mut Errors) -> CratePath 
     CratePath::new(options.crate_path())
 }
 
-/// Reads `quorum` and `on_rivals`. Without either, the group is elastic and replays.
+/// Reads `quorum` and `on_rivals`. Without either, the group needs a majority and replays.
 pub(crate) fn quorum(options: &Options, max_voters: Option<&Expr>, errors: &mut Errors) -> Quorum {
     let rivals = options.expr("on_rivals").map(|expr| keeps_winner(expr, errors));
-    let Some(count) = options.expr("quorum").filter(|expr| !is_elastic(expr, errors)) else {
-        return Quorum::Elastic { keeps_winner: rivals == Some(true) };
-    };
+    let elastic =
+        |needs_majority| Quorum::Elastic { needs_majority, keeps_winner: rivals == Some(true) };
+    let Some(count) = options.expr("quorum") else { return elastic(true) };
+    if is_word(count, "majority", errors) {
+        return elastic(true);
+    }
+    if is_word(count, "elastic", errors) {
+        return elastic(false);
+    }
 
     if rivals.is_some() {
         errors.at(
             options.key("on_rivals"),
-            "`on_rivals` goes with `quorum = elastic`: founders of a fixed number have no rivals; \
+            "`on_rivals` goes with `majority` or `elastic`: founders of a fixed number have no rivals; \
              remove it",
         );
     }
@@ -293,20 +322,20 @@ pub(crate) fn expected_founders(
             options.key("expected_founders"),
             format!(
                 "`expected_founders` goes with a strict quorum, since any number of nodes can found \
-                 an elastic group: write `{QUORUM}`, or remove it"
+                 any other group: write `{QUORUM}`, or remove it"
             ),
         );
     }
     values::count(count, "expected_founders", EXPECTED_FOUNDERS, errors).cloned()
 }
 
-fn is_elastic(expr: &Expr, errors: &mut Errors) -> bool {
+fn is_word(expr: &Expr, word: &str, errors: &mut Errors) -> bool {
     match expr {
-        Expr::Path(ExprPath { qself: None, path, .. }) => path.is_ident("elastic"),
-        Expr::Group(group) => is_elastic(&group.expr, errors),
+        Expr::Path(ExprPath { qself: None, path, .. }) => path.is_ident(word),
+        Expr::Group(group) => is_word(&group.expr, word, errors),
         _ => match literal(expr) {
-            Some(Lit::Str(text)) if text.value() == "elastic" => {
-                errors.at(expr, "write `quorum = elastic`, without quotes");
+            Some(Lit::Str(text)) if text.value() == word => {
+                errors.at(expr, format!("write `quorum = {word}`, without quotes"));
                 true
             }
             _ => false,
@@ -321,7 +350,9 @@ fn strict(expr: &Expr, max_voters: Option<&Expr>, errors: &mut Errors) -> Quorum
         Some(_) => {
             errors.at(
                 expr,
-                format!("a quorum is a number of members or `elastic`: write `{QUORUM}`"),
+                format!(
+                    "a quorum is a number of members, `majority` or `elastic`: write `{QUORUM}`"
+                ),
             );
             return Quorum::Unknown;
         }
@@ -379,8 +410,8 @@ fn rebuild(options: &Options, quorum: &Quorum, errors: &mut Errors) -> Option<Ex
         return None;
     }
 
-    if matches!(quorum, Quorum::Strict(_) | Quorum::Elastic { keeps_winner: true }) {
-        errors.at(expr, "`rebuild` is used only by an elastic group that replays; remove it");
+    if matches!(quorum, Quorum::Strict(_) | Quorum::Elastic { keeps_winner: true, .. }) {
+        errors.at(expr, "`rebuild` is used only by a group that replays; remove it");
     }
     Some(expr.clone())
 }
@@ -445,8 +476,8 @@ fn on_upgrade(expr: &Expr, errors: &mut Errors) -> Option<Expr> {
 pub(crate) fn upgrade(expr: &Expr, errors: &mut Errors) -> Option<TokenStream> {
     let text = values::text(expr, UPGRADE, errors)?;
     match text.value().as_str() {
-        "automatic" => return Some(quote::quote!(Automatic)),
-        "by-hand" => return Some(quote::quote!(ByHand)),
+        "automatic" => return Some(quote!(Automatic)),
+        "by-hand" => return Some(quote!(ByHand)),
         _ => errors.at(text, "`upgrade` is `\"automatic\"` or `\"by-hand\"`"),
     }
     None

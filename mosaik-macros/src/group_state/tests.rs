@@ -139,8 +139,8 @@ fn a_quorum_must_be_stated() {
         )
     };
     let of = |attribute| messages(group_state(attribute, item()));
-    assert!(of(quote!())[0].contains("in one of two ways"));
-    assert!(of(quote!(quorum = 3, rebuild = restate))[0].contains("only by an elastic group"));
+    assert!(of(quote!())[0].contains("in one of three ways"));
+    assert!(of(quote!(quorum = 3, rebuild = restate))[0].contains("only by a group that replays"));
     assert!(of(quote!(quorum = elastic, expected_founders = 9))[0].contains("a strict quorum"));
     assert_eq!(of(quote!(quorum(3))), ["write `quorum = 3`"]);
     for fine in [

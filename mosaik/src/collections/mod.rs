@@ -21,7 +21,8 @@
 //!
 //! Unless it is [on disk](crate::guide::storage), a collection lives in the memory of its writers.
 //! If one of two writers is killed, the other reports a [`CollectionEvent`], and
-//! [writes again](crate::guide::quorums) after 15 s. See the [guide](crate::guide::collections).
+//! [writes again](crate::guide::quorums) once it knows of that end. See the
+//! [guide](crate::guide::collections).
 //!
 //! The names of the submodules can also be imported from here.
 

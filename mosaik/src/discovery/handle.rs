@@ -471,12 +471,16 @@ impl Discovery {
     }
 
     /// Returns those of `peers` that died on this machine, each with the start of the dead run in
-    /// microseconds since 1970. A peer may have restarted since.
-    pub(crate) async fn died_here(&self, peers: Vec<PeerId>) -> BTreeMap<PeerId, u64> {
+    /// microseconds since 1970. A peer may have restarted since. `None` stands for all peers, also those
+    /// that the catalog has forgotten.
+    pub(crate) async fn died_here(&self, peers: Option<Vec<PeerId>>) -> BTreeMap<PeerId, u64> {
         let Some(directory) = self.reach.book.local.clone() else { return BTreeMap::new() };
         let shared = self.shared().clone();
-        let died = move |peer| Some((peer, directory.died(&peer, &shared)?));
-        let check = move || peers.into_iter().filter_map(died).collect();
+        let check = move || {
+            let peers = peers.unwrap_or_else(|| directory.registered_peers());
+            let death = |peer| Some((peer, directory.died(&peer, &shared)?));
+            peers.into_iter().filter_map(death).collect()
+        };
         self.tasks.blocking("discovery.local.died", check).await.unwrap_or_default()
     }
 

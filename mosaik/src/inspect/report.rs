@@ -161,6 +161,11 @@ fn backlog_from_text(producer: &ProducerReport) -> BacklogReport {
     }
 }
 
+/// Returns a member's values as they travel. Only the text of its declaration names [`Quorum::Majority`].
+fn operation_on_wire(member: &MemberReport) -> OperationReport {
+    OperationReport { quorum: member.operation.quorum.on_wire(), ..member.operation.clone() }
+}
+
 /// Reads the values of a member of the previous release, which sends them only as text.
 fn operation_from_text(member: &MemberReport) -> OperationReport {
     let options = &member.declaration.options;
@@ -226,7 +231,7 @@ impl ReportExtension {
             operations: report
                 .members
                 .iter()
-                .map(|member| (member.declaration.id, member.operation.clone()))
+                .map(|member| (member.declaration.id, operation_on_wire(member)))
                 .collect(),
             backlogs: report
                 .producers
@@ -264,6 +269,14 @@ impl ReportExtension {
             member.time = self.times.remove(&member.declaration.id);
             let operation = self.operations.remove(&member.declaration.id);
             member.operation = operation.unwrap_or_else(|| operation_from_text(member));
+            if member
+                .declaration
+                .options
+                .get("quorum")
+                .is_some_and(|text| text.starts_with("majority"))
+            {
+                member.operation.quorum = Quorum::Majority;
+            }
         }
 
         for producer in &mut report.producers {

@@ -58,7 +58,7 @@ const STARTING: &str = "the node is starting";
 ///
 /// [`opened_all`](Self::opened_all) ends the last two waits.
 ///
-/// A node whose groups are all elastic can become ready without finding another member. It turns
+/// A node without a strict group can become ready without finding another member. It turns
 /// unready if, before another writer has joined it, it finds members that refuse it for their types or
 /// settings. A failed group keeps its node unready until its last handle is dropped.
 #[derive(Clone)]

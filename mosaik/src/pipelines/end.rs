@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     groups::{
-        Access, CommandError, GroupCaller, GroupLink, Quorum, StateMachine,
+        Access, CommandError, GroupCaller, GroupLink, StateMachine,
         handles::{
             link::{CommandMode, GroupRoute},
             typed::{self, GroupStateImplBlock, SingleGroup},
@@ -162,7 +162,7 @@ impl GroupEnd {
     }
 
     pub(super) fn unusable(&self) -> Option<&'static str> {
-        if self.caller.config().quorum == Quorum::Elastic {
+        if !self.caller.config().quorum.is_strict() {
             Some(
                 "an elastic group may reorder or drop commands after a split; give it a strict quorum, such as `quorum = 3`",
             )

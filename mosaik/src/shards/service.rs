@@ -72,7 +72,7 @@ impl Service {
         let hosts = Arc::new(HostCaller::new(node, builder, service_id(&key, &id), name));
         let copies = match hosts.config.quorum {
             Quorum::Strict(copies) => copies as u32,
-            Quorum::Elastic => unreachable!("the macro refuses it"),
+            Quorum::Elastic | Quorum::Majority => unreachable!("the macro refuses it"),
         };
 
         let waiting = format!("{name} has not reached a host yet");

@@ -149,12 +149,13 @@ async fn a_group_is_counted_by_each_of_its_members() {
     let group = groups[0].id().short().to_string();
     let labels = [("group", group.as_str()), ("intent", "metrics.counter")];
     // The nodes are of one network, so what the exporter shows is the sum of all.
-    let scrape = scrape_until(address(&nodes[0]), "all applied", |scrape| {
+    // No command waits for the bond between the followers.
+    let scrape = scrape_until(address(&nodes[0]), "all applied and bonded", |scrape| {
         scrape.value(&nodes[0], "mosaik_groups_raft_committed", &labels) == Some(9)
+            && scrape.value(&nodes[0], "mosaik_groups_bonds_active", &labels) == Some(6)
     })
     .await;
     for (name, value) in [
-        ("mosaik_groups_bonds_active", 6),
         ("mosaik_groups_raft_leader", 1),
         ("mosaik_groups_raft_committee_voters", 9),
         ("mosaik_groups_raft_committee_non_voters", 0),

@@ -90,7 +90,7 @@ async fn mismatched_settings_are_reported_with_their_nodes() {
             "warning streams orders has no consumer",
             "note functions no node reports a caller of echo",
             "warning functions square has no handler",
-            "problem groups the members of scores differ in quorum: `elastic, Replay` on",
+            "problem groups the members of scores differ in quorum: `majority, Replay` on",
             "(ada); `strict 3` on",
             "warning groups command.total has different ids",
             "problem groups command.total accepts no commands",

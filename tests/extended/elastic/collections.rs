@@ -13,7 +13,7 @@ use mosaik_tests::node_log::NodeLog;
 
 use super::*;
 
-#[mosaik::replicated("tests.depot")]
+#[mosaik::replicated("tests.depot", quorum = elastic)]
 struct Depot {
     map: Map<u8, u8>,
     list: List<u32>,
@@ -22,6 +22,10 @@ struct Depot {
     once: Once<u8>,
     queue: PriorityQueue<u8, u8, u8>,
     jobs: WorkQueue<u8>,
+}
+
+fn elastic() -> CollectionConfig {
+    CollectionConfig::default().with_quorum(Quorum::Elastic)
 }
 
 async fn open(nodes: &[Network; 3]) -> [DepotWriter; 3] {
@@ -260,7 +264,8 @@ async fn presence_returns_and_deadlines_stay(nodes: [Network; 3]) {
 
 #[mosaik::network_test(sim, seed = 1)]
 async fn replay_of_several_batches_arrives_whole_and_readers_follow(nodes: [Network; 5]) {
-    let maps = [0, 1, 2, 3].map(|at| Map::<u8, String>::writer(&nodes[at], "large"));
+    let maps = [0, 1, 2, 3]
+        .map(|at| Map::<u8, String>::writer_with_config(&nodes[at], "large", elastic()));
     let reader = Map::<u8, String>::reader(&nodes[4], "large");
     sleep(secs(10)).await;
     nodes.partition(&[&[0, 1, 4], &[2, 3]]);
@@ -273,7 +278,7 @@ async fn replay_of_several_batches_arrives_whole_and_readers_follow(nodes: [Netw
         .await;
 }
 
-#[mosaik::replicated("tests.old-depot", consensus = ConsensusConfig::builder().with_replay_limit(0).build().unwrap())]
+#[mosaik::replicated("tests.old-depot", quorum = elastic, consensus = ConsensusConfig::builder().with_replay_limit(0).build().unwrap())]
 struct OldDepot {
     map: Map<u8, u8>,
     list: List<u8>,
@@ -312,7 +317,7 @@ async fn collections_without_retained_writes_insert_missing_entries(nodes: [Netw
 #[mosaik::network_test(sim, seed = 1)]
 async fn collection_can_keep_the_winner(nodes: [Network; 2]) {
     nodes.partition(&[&[0], &[1]]);
-    let config = CollectionConfig::default().on_rivals(OnRivals::KeepWinner);
+    let config = elastic().on_rivals(OnRivals::KeepWinner);
     let maps =
         nodes.each_ref().map(|it| Map::<usize, ()>::writer_with_config(it, "kept", config.clone()));
     for key in 0..3 {
@@ -329,7 +334,7 @@ async fn collection_can_keep_the_winner(nodes: [Network; 2]) {
 async fn split_during_the_merge_of_a_large_list_duplicates_nothing(nodes: [Network; 2]) {
     nodes.partition(&[&[0], &[1]]);
     let consensus = ConsensusConfig::builder().with_replay_limit(100_000).build().unwrap();
-    let config = CollectionConfig::default().with_consensus_config(consensus);
+    let config = elastic().with_consensus_config(consensus);
     let [loser, winner] =
         nodes.each_ref().map(|node| List::<String>::new_with_config(node, "large", config.clone()));
     for (list, count, bytes) in [(&loser, 20, 1 << 20), (&winner, 40, 4000)] {

@@ -2,6 +2,7 @@
 //! virtual time.
 
 mod collections;
+mod majority;
 mod recovery;
 mod reforming;
 mod replay;
@@ -9,7 +10,9 @@ mod replay;
 use mosaik::{
     Network,
     futures::future::join_all,
-    groups::{ChangedCommand, DroppedCalls, Group, GroupBuilder, GroupEvent, GroupKey, OnRivals},
+    groups::{
+        ChangedCommand, DroppedCalls, Group, GroupBuilder, GroupEvent, GroupKey, OnRivals, Quorum,
+    },
 };
 use mosaik_tests::{Counter, eventually, execute_with_retry, secs, within};
 use tokio::{sync::broadcast::Receiver, time::sleep};
@@ -19,7 +22,8 @@ fn key() -> GroupKey {
 }
 
 fn member(node: &Network) -> GroupBuilder<'_, Counter> {
-    node.groups().with_key(key()).with_state_machine(Counter::default()).on_rivals(OnRivals::Replay)
+    let builder = node.groups().with_key(key()).with_state_machine(Counter::default());
+    builder.with_quorum(Quorum::Elastic).on_rivals(OnRivals::Replay)
 }
 
 /// Waits until the members are online, and all that may vote do.

@@ -6,7 +6,7 @@ use futures::FutureExt;
 use mosaik::{
     Network,
     collections::{CollectionConfig, Map, StoreId},
-    groups::{Group, KeptResponses, OperateError, Storage},
+    groups::{Group, KeptResponses, OperateError, Quorum, Storage},
     network::RotatedKeys,
     testing::{DiskCondition, DiskFaults, Faults, reconfigure},
 };
@@ -51,7 +51,7 @@ async fn scrub_names_removed_members_until_they_return_or_are_evicted(mut nodes:
 
 #[mosaik::network_test(sim, seed = 1)]
 async fn scrubs_during_a_split_lose_no_write(nodes: [Network; 3]) {
-    let maps = nodes.each_ref().map(|node| Map::<u8, u8>::new(node, "bank.rates"));
+    let maps = nodes.each_ref().map(|node| open_rates(node, Storage::Memory));
     sleep(secs(10)).await;
     nodes.partition(&[&[0], &[1, 2]]);
     sleep(secs(30)).await;
@@ -240,7 +240,8 @@ async fn one_stray_writer_with_a_rotated_key_does_not_stop_a_lone_one(mut nodes:
 }
 
 fn open_rates(node: &Network, storage: Storage) -> Map<u8, u8> {
-    Map::new_with_config(node, "bank.rates", CollectionConfig::default().with_storage(storage))
+    let config = CollectionConfig::default().with_quorum(Quorum::Elastic).with_storage(storage);
+    Map::new_with_config(node, "bank.rates", config)
 }
 
 /// Leaves one writer out of a rotation, stops the others, and restarts it. Returns its map and position.

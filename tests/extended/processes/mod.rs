@@ -5,6 +5,8 @@ mod expiry;
 mod groups;
 mod local_discovery;
 mod loss;
+#[cfg(target_os = "linux")]
+mod majority;
 mod memory;
 mod pipelines;
 mod roles;

@@ -4,8 +4,8 @@ use chrono::{DateTime, Utc};
 use futures::StreamExt;
 use mosaik::{
     GroupKey, Network,
-    collections::{Locks, Map, Topic},
-    groups::{ApplyContext, Offset, Outbox, Subscription, TimeReport},
+    collections::{CollectionConfig, Locks, Map, Topic},
+    groups::{ApplyContext, Offset, Outbox, Quorum, Subscription, TimeReport},
     testing::{Faults, assert_no_divergence},
 };
 use mosaik_tests::{node_log::NodeLog, secs};
@@ -200,7 +200,9 @@ async fn leader_that_goes_on_alone_ignores_its_wrong_clock(nodes: [Network; 3]) 
 
 /// Only the node that comes so many places after the leader survives.
 async fn go_on_alone(nodes: &[Network], after_leader: usize) {
-    let maps = open(nodes, |node| Map::<u8, u8>::new(node, "clocks"), Map::when).await;
+    let elastic = || CollectionConfig::default().with_quorum(Quorum::Elastic);
+    let writer = |node: &Network| Map::<u8, u8>::new_with_config(node, "clocks", elastic());
+    let maps = open(nodes, writer, Map::when).await;
     pass(10).await;
     let mut survey = mosaik::inspect::Survey::default();
     survey.refresh_all(nodes[0].inspector(), secs(5)).await;

@@ -1,6 +1,6 @@
 //! A node with a map, driven by one command per line: `know TICKET`, `write`, `read`,
 //! `fill COUNT BYTES`, `insert KEY`, `insert-for KEY MILLISECONDS`, `insert-while-member KEY`,
-//! `reach VERSION`, `memory`. It answers each but the first with one line: `online`, a version, or
+//! `reach VERSION`, `ready`, `memory`. It answers each but the first with one line: `online`, `ready`, a version, or
 //! the resident bytes and their peak since the last request.
 
 use std::{fs, time::Duration};
@@ -58,6 +58,11 @@ pub async fn serve_commands(network: &Network, quorum: Quorum) -> anyhow::Result
                 let reader: &MapReader<_, _> = reader.as_ref().context("it does not read")?;
                 reader.when().reaches(Version(Index(version.parse()?))).await;
                 println!("{}", reader.len());
+            }
+            (["ready"], _) => {
+                network.readiness().opened_all();
+                network.readiness().wait().await?;
+                println!("ready");
             }
             (["memory"], _) => {
                 println!("{} {}", resident_bytes(), peak_bytes()?);

@@ -11,7 +11,7 @@ use std::{
 use mosaik::{
     Network,
     collections::{CollectionConfig, Vec as List, WorkQueue},
-    groups::Storage,
+    groups::{Quorum, Storage},
     iroh::SecretKey,
     testing::Faults,
     trace::TraceContext,
@@ -146,16 +146,16 @@ fn traced() -> TraceContext {
     TraceContext::from_headers([(&"traceparent", &parent)]).unwrap()
 }
 
+fn elastic_on_disk() -> CollectionConfig {
+    CollectionConfig::default().with_quorum(Quorum::Elastic).with_storage(Storage::Disk)
+}
+
 fn replayed_list(node: &Network) -> List<u8> {
-    List::writer_with_config(
-        node,
-        "tests.replayed",
-        CollectionConfig::default().with_storage(Storage::Disk),
-    )
+    List::writer_with_config(node, "tests.replayed", elastic_on_disk())
 }
 
 fn replayed_jobs(node: &Network) -> WorkQueue<u8> {
-    let config = CollectionConfig::default().with_storage(Storage::Disk);
+    let config = elastic_on_disk();
     WorkQueue::writer_with_config(node, "tests.replayed", config)
 }
 

@@ -36,7 +36,7 @@ mod old {
         Order { id, state: State::Open }
     }
 
-    #[mosaik::replicated("tests.shop")]
+    #[mosaik::replicated("tests.shop", quorum = elastic)]
     pub struct Shop {
         pub map: Map<u8, Order>,
         pub set: Set<u8>,
@@ -75,7 +75,7 @@ mod new {
         Order { note: Some(note.into()), ..order(id) }
     }
 
-    #[mosaik::replicated("tests.shop")]
+    #[mosaik::replicated("tests.shop", quorum = elastic)]
     pub struct Shop {
         pub jobs: WorkQueue<Order>,
         pub map: Map<u8, Order>,

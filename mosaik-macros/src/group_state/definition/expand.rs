@@ -4,7 +4,7 @@ use proc_macro2::{Span, TokenStream};
 use quote::{format_ident, quote, quote_spanned};
 use syn::{Data, Field, Generics, Ident, Type, parse_quote, spanned::Spanned};
 
-use super::{super::options::Quorum, model::Model, outbox::OutboxField, shards};
+use super::{model::Model, outbox::OutboxField, shards};
 use crate::{
     generics::{folded, travelling},
     group_state::hints,
@@ -319,19 +319,7 @@ fn join(model: &Model, generics: &Generics) -> TokenStream {
 fn settings(model: &Model) -> TokenStream {
     let private = model.krate.private();
     let settings = &model.settings;
-    let quorum = match &settings.quorum {
-        Quorum::Strict(count) => Some(quote! {
-            .with_quorum(#private::groups::Quorum::Strict(#count))
-        }),
-        Quorum::Elastic { keeps_winner } => {
-            let rule = if *keeps_winner { quote!(KeepWinner) } else { quote!(Replay) };
-            Some(quote! {
-                .with_quorum(#private::groups::Quorum::Elastic)
-                .on_rivals(#private::groups::OnRivals::#rule)
-            })
-        }
-        Quorum::Unknown => None,
-    };
+    let quorum = settings.quorum.calls(&private);
 
     let storage = settings.storage.iter();
     let ready = settings.ready.iter();

@@ -28,7 +28,7 @@ pub(super) fn expand(model: &Model) -> TokenStream {
     quote!(#types #state #open #writer #reader #tx #command #client #lockable #checks)
 }
 
-/// Refuses a strict kind in an elastic struct. One under another name is refused when it is opened.
+/// Refuses a strict kind in a struct that is not strict. One under another name is refused when it is opened.
 fn quorum_checks(model: &Model) -> TokenStream {
     if !matches!(model.settings.quorum, Quorum::Elastic { .. }) {
         return TokenStream::new();
@@ -171,15 +171,7 @@ fn field_handles(model: &Model, open: &Ident, side: &str) -> TokenStream {
 fn config(model: &Model) -> TokenStream {
     let private = model.krate.private();
     let settings = &model.settings;
-    let quorum = match &settings.quorum {
-        Quorum::Strict(count) => Some(quote! {
-            .with_quorum(#private::groups::Quorum::Strict(#count))
-        }),
-        Quorum::Elastic { keeps_winner: true } => {
-            Some(quote!(.on_rivals(#private::groups::OnRivals::KeepWinner)))
-        }
-        Quorum::Elastic { keeps_winner: false } | Quorum::Unknown => None,
-    };
+    let quorum = settings.quorum.calls(&private);
 
     let expected_founders = settings.expected_founders.iter();
     let max_voters = settings.max_voters.iter();

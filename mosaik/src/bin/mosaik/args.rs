@@ -248,8 +248,8 @@ pub enum Subcommand {
     ///
     /// The old members must not return. If they do, and their log is longer than the restored log,
     /// a strict group runs as two copies that both accept writes. `status` then reports a split
-    /// until you stop the old members. If their log is shorter, the restored copy wins. In an
-    /// elastic group one copy always replaces the other, so the restored state can be lost.
+    /// until you stop the old members. If their log is shorter, the restored copy wins. In any
+    /// other group one copy always replaces the other, so the restored state can be lost.
     Restore {
         #[command(flatten)]
         args: BackupArgs,

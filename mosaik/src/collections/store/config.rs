@@ -113,14 +113,14 @@ impl CollectionConfig {
         self
     }
 
-    /// Sets the number of writers needed to commit. Default: [`Quorum::Elastic`], which can work
+    /// Sets the number of writers needed to commit. Default: [`Quorum::Majority`], which can work
     /// with a single writer; for a [`Topic`](crate::collections::Topic) and for [`Locks`](crate::collections::Locks), `Strict(3)`.
     pub fn with_quorum(mut self, quorum: Quorum) -> Self {
         self.quorum = Some(quorum);
         self
     }
 
-    /// Sets the rule for two halves of an elastic collection that meet, which must be the same on all nodes.
+    /// Sets the rule for two incarnations of the collection that meet, which must be the same on all nodes.
     /// Default: [`OnRivals::Replay`].
     pub const fn on_rivals(mut self, rule: OnRivals) -> Self {
         self.on_rivals = rule;

@@ -71,7 +71,7 @@ impl StoreSpec<'_> {
 
     fn quorum(&self, config: &CollectionConfig) -> Quorum {
         let is_strict = matches!(self.fields, [FieldSpec { name: "", kind }] if kind.is_strict);
-        config.quorum.unwrap_or(if is_strict { STRICT } else { Quorum::Elastic })
+        config.quorum.unwrap_or(if is_strict { STRICT } else { Quorum::Majority })
     }
 
     fn topics(&self) -> impl Iterator<Item = &FieldSpec> {
@@ -81,7 +81,7 @@ impl StoreSpec<'_> {
     /// Checks that the options suit the kinds of the fields.
     fn check_options(&self, config: &CollectionConfig) -> Result<(), String> {
         if let Some(field) = self.fields.iter().find(|field| field.kind.is_strict)
-            && self.quorum(config) == Quorum::Elastic
+            && !self.quorum(config).is_strict()
         {
             let kind = (field.kind.name)();
             return Err(format!(

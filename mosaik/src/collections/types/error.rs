@@ -19,7 +19,10 @@ pub enum Error<T> {
     /// There was no leader within the write timeout: 2 s, unless
     /// [`ConsensusConfig`](crate::groups::ConsensusConfig) changes it. Nothing was written: try
     /// again when the collection is [online](crate::collections::When::online).
-    #[error("the collection is offline; nothing was written")]
+    /// [`When::refusal`](crate::collections::When::refusal) has the cause.
+    #[error(
+        "the collection is offline; nothing was written. If most of its writers are gone for good, it needs `recover`, unless it has `quorum = elastic`"
+    )]
     Offline(T),
     /// The value could not be encoded. Nothing was written.
     #[error("it could not be encoded: {1}")]

@@ -36,6 +36,10 @@ impl LocalDirectory {
         None
     }
 
+    pub(in crate::discovery) fn registered_peers(&self) -> Vec<PeerId> {
+        Vec::new()
+    }
+
     pub(in crate::discovery) fn leave(&self) {}
 }
 

@@ -52,7 +52,7 @@ pub(crate) fn encode_status(core: &MemberState, formation: FormationStatus) -> B
         formation,
         formats: Some(core.formats().claim()),
         results: Some(core.results().read(ResultsState::claim)),
-        quorum: Some(core.config().quorum),
+        quorum: Some(core.config().quorum.on_wire()),
     })
 }
 

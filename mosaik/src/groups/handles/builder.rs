@@ -162,7 +162,7 @@ pub enum JoinError {
         "a migration must lead to a higher version: raise `version` above that of the previous machine"
     )]
     Migration,
-    /// The state machine has an outbox, and the group is elastic.
+    /// The state machine has an outbox, and the group is not strict.
     #[error(
         "an outbox needs a strict group, since a replay would renumber its items: set a strict quorum"
     )]
@@ -676,14 +676,14 @@ pub(crate) fn check(config: &GroupConfig) -> Result<(), JoinError> {
         Quorum::Strict(founders) if founders > max_voters => {
             Err(JoinError::TooManyFounders { founders, max_voters })
         }
-        Quorum::Strict(_) | Quorum::Elastic => Ok(()),
+        Quorum::Strict(_) | Quorum::Elastic | Quorum::Majority => Ok(()),
     }
 }
 
 fn check_expected_founders(config: &GroupConfig, expected: usize) -> Result<(), &'static str> {
     match config.quorum {
-        Quorum::Elastic => {
-            Err("needs a strict quorum: any number of nodes can found an elastic group")
+        Quorum::Elastic | Quorum::Majority => {
+            Err("needs a strict quorum: any number of nodes can found any other group")
         }
         Quorum::Strict(n)
             if !(n..=crate::groups::types::config::MAX_MEMBERS).contains(&expected) =>
@@ -700,7 +700,7 @@ fn check_expected_founders(config: &GroupConfig, expected: usize) -> Result<(), 
 /// Checks that the command, response and state types decode to the values that were encoded, and that
 /// the quorum suits the machine.
 pub(super) fn check_types(config: &GroupConfig) -> Result<(), JoinError> {
-    if config.quorum == Quorum::Elastic && config.has_outbox {
+    if !config.quorum.is_strict() && config.has_outbox {
         return Err(JoinError::ElasticOutbox);
     }
 

@@ -588,6 +588,12 @@ impl Registry {
 
 /// Refuses a second handle that differs from the running member in a setting on which members must agree.
 fn check_agreement(running: &GroupConfig, asked: &GroupConfig) -> Result<(), JoinError> {
+    // Handshakes do not tell `Majority` from `Elastic`, but one member has only one of them.
+    if running.quorum != asked.quorum && !asked.is_reader() {
+        let [running, asked] = [running, asked].map(GroupConfig::quorum_text);
+        return Err(JoinError::ConfigMismatch { field: "quorum", running, asked });
+    }
+
     match worker::agreement(running).differs_from(&worker::agreement(asked)) {
         None => Ok(()),
         Some(Mismatch { field, ours: running, theirs: asked, .. }) => {

@@ -216,7 +216,7 @@ fn declare(
             config.schemas().find_map(|(_, schema)| Some(schema.unreadable()?.text.clone())),
         )
         .options(Declaration::UNRESTORABLE, core.health().snapshot_error())
-        .option("quorum", agreed.quorum)
+        .option("quorum", config.quorum_text())
         .option("storage", agreed.storage)
         .options("tickets", required.iter().map(|validator| validator.name()))
         .options("dry_run", dry_runs.iter().map(|validator| validator.name()))

@@ -60,7 +60,7 @@ impl CallTypes {
 
         Some(Self {
             format: config.formats.own.encode(),
-            is_strict: config.quorum != Quorum::Elastic,
+            is_strict: config.quorum.is_strict(),
             fingerprint,
             commands: MethodTypes::new(&schemas.first()?.1, &schemas.get(1)?.1),
             queries: MethodTypes::new(&query, &answer),

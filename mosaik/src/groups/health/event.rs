@@ -51,7 +51,8 @@ pub enum LeaveReason {
     /// commit while this one cannot. See [`GroupEvent::Replayed`] and [`GroupEvent::Merged`].
     Yielded,
     /// This member is an observer and discards its state, because another node founds the group
-    /// anew. The old voters are permanently gone or, in an elastic group, were not seen for 15 s.
+    /// anew. The old voters are permanently gone or, unless the group is strict, were not seen for 15 s.
+    /// An observer that has seen the group on disk keeps its state instead.
     Deserted,
     /// The member stopped with an error, which is logged, and lost its Raft log.
     Failed,

@@ -7,8 +7,8 @@ use tokio::time::Instant;
 use super::event::GroupEvent;
 use crate::{
     groups::{
-        replica::config::Title,
-        types::config::{MAX_MEMBERS, MAX_OBSERVERS},
+        replica::config::{GroupConfig, Title},
+        types::config::{MAX_MEMBERS, MAX_OBSERVERS, Quorum, Storage},
     },
     id::PeerId,
 };
@@ -55,12 +55,19 @@ impl Outage {
         }
     }
 
-    /// Returns the log text that describes the outage and its remedy.
-    pub(crate) fn explain(&self, title: &Title, strict: bool, is_on_disk: bool) -> String {
-        let Title { name, voters: noun, .. } = title;
-        let remedy = match strict {
-            true => "If they are gone for good, call `recover()` on a remaining member",
-            false => "Otherwise it goes on without them after `reform_after`",
+    /// Returns the log text that describes the outage and its remedy. `is_closed` is true if this member's
+    /// state is not the acknowledged one, so that no group goes on from it by itself.
+    pub(crate) fn explain(&self, config: &GroupConfig, is_closed: bool) -> String {
+        let Title { name, voters: noun, .. } = &config.title;
+        let is_on_disk = config.storage() == Storage::Disk;
+        let strict = config.quorum().is_strict() || is_closed;
+        let remedy = match config.quorum() {
+            _ if strict => "If they are gone for good, call `recover()` on a remaining member",
+            Quorum::Majority => {
+                "If they are gone for good, call `recover()` on a remaining member. With \
+                 `quorum = elastic` it would go on by itself, and could undo acknowledged writes"
+            }
+            _ => "Otherwise it goes on without them after `reform_after`",
         };
 
         match self {

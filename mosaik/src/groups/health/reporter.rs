@@ -8,7 +8,7 @@ use super::{
     outage::{Outage, OutageWatch},
     redundancy::{Redundancy, RedundancyChange, RedundancyWatch},
 };
-use crate::groups::{GroupConfig, GroupEvent, Storage};
+use crate::groups::{GroupConfig, GroupEvent};
 
 /// Reports each outage, and each loss of redundancy, once.
 #[derive(Debug, Default)]
@@ -35,12 +35,11 @@ impl OutageReporter {
         config: &GroupConfig,
         outage: Option<Outage>,
         founds: bool,
-        is_strict: bool,
+        is_closed: bool,
         emit: impl FnOnce(GroupEvent),
     ) -> Option<String> {
         let due = self.outages.observe(outage, founds, Instant::now());
-        let is_on_disk = config.storage() == Storage::Disk;
-        let explain = |outage: Outage| outage.explain(&config.title, is_strict, is_on_disk);
+        let explain = |outage: Outage| outage.explain(config, is_closed);
 
         if let Some(outage) = due {
             tracing::warn!(group = %config.group_id().fmt_short(), "{}", explain(outage));

@@ -23,7 +23,7 @@ use crate::{
         FailureCause, GroupConfig, GroupFailure, LeadershipPreference,
         replica::format::MemberFormats,
         types::{
-            config::{MAX_COMMAND_BYTES, MAX_COMMANDS, Quorum},
+            config::{MAX_COMMAND_BYTES, MAX_COMMANDS},
             error::OnceError,
         },
     },
@@ -317,7 +317,7 @@ impl GroupCaller {
     ) -> Result<StartedCall, InvalidCall> {
         let Some(key) = key else { return self.submit(call, kind) };
         let key = key.logged().map_err(InvalidCall::Encoding)?;
-        if self.config().quorum == Quorum::Elastic {
+        if !self.config().quorum.is_strict() {
             return Err(InvalidCall::Once(OnceError::Elastic));
         }
 

@@ -83,7 +83,25 @@ impl GroupConfig {
 
     /// Returns true if the commands of a rival are replayed.
     pub(crate) fn replays(&self) -> bool {
-        self.quorum == Quorum::Elastic && self.on_rivals == OnRivals::Replay
+        !self.quorum.is_strict() && self.on_rivals == OnRivals::Replay
+    }
+
+    /// Returns the quorum with the rule for rivals, as reports and errors show it.
+    pub(crate) fn quorum_text(&self) -> String {
+        self.text_of(self.quorum)
+    }
+
+    /// Like [`Self::quorum_text`], as handshakes compare it.
+    pub(crate) fn agreed_quorum_text(&self) -> String {
+        self.text_of(self.quorum.on_wire())
+    }
+
+    fn text_of(&self, quorum: Quorum) -> String {
+        match quorum {
+            Quorum::Strict(founders) => format!("strict {founders}"),
+            Quorum::Elastic => format!("elastic, {:?}", self.on_rivals),
+            Quorum::Majority => format!("majority, {:?}", self.on_rivals),
+        }
     }
 
     pub(crate) fn is_collection(&self) -> bool {

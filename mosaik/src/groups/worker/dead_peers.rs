@@ -56,12 +56,17 @@ impl DeadPeerTracker {
         self.start_times.is_empty()
     }
 
+    /// Returns true if the peer's run that began at `start` has died.
+    pub(super) fn has_died(&self, peer: &PeerId, start: u64) -> bool {
+        self.start_times.get(peer).is_some_and(|died| start <= *died)
+    }
+
     /// Returns the dead peers that have not restarted. `start_of` returns the start time in a
     /// peer's record.
     pub(super) fn still_dead(&self, start_of: impl Fn(&PeerId) -> Option<u64>) -> BTreeSet<PeerId> {
         let is_dead =
-            |(peer, died): &(&PeerId, &u64)| start_of(peer).is_some_and(|start| start <= **died);
-        self.start_times.iter().filter(is_dead).map(|(peer, _)| *peer).collect()
+            |peer: &PeerId| start_of(peer).is_some_and(|start| self.has_died(peer, start));
+        self.start_times.keys().copied().filter(is_dead).collect()
     }
 
     /// Returns true if the missing peers are to be probed: at once if they have changed.
@@ -85,7 +90,8 @@ impl DeadPeerTracker {
 }
 
 /// Checks in a task which of the peers have died on this machine, and reports them to the worker.
-pub(super) fn probe(cx: &WorkerContext, missing: Vec<PeerId>) {
+/// `None` stands for all that have run on it.
+pub(super) fn probe(cx: &WorkerContext, missing: Option<Vec<PeerId>>) {
     let discovery = cx.discovery.clone();
     let reports = cx.reports.clone();
     cx.core.tasks().spawn("groups.deaths", async move {

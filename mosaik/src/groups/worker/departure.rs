@@ -69,6 +69,8 @@ pub(super) struct DepartureView {
     pub(super) notifies_all: bool,
     /// True if this member has a state in memory that no staying peer is known to have.
     pub(super) has_only_copy: bool,
+    /// True if it reforms without its quorum, so that a spare can take that copy over.
+    pub(super) reforms: bool,
 }
 
 impl MemberDeparture {
@@ -200,8 +202,7 @@ impl MemberDeparture {
         }
 
         let has_quorum = view.bonded_voters + usize::from(votes) >= majority;
-        // An elastic group without its quorum reforms, so that a spare can take the copy over.
-        if view.has_only_copy && view.spares > 0 && (has_quorum || view.strict.is_none()) {
+        if view.has_only_copy && view.spares > 0 && (has_quorum || view.reforms) {
             return true;
         }
         if !has_quorum || is_stalled {
@@ -268,7 +269,9 @@ mod tests {
         assert!(departure.is_needed(&cut_off, now + LEASE));
         assert!(!departure.is_needed(&cut_off, now + LEASE * PATIENCE));
         let last = DepartureView { has_only_copy: true, spares: 1, bonded_voters: 0, ..cut_off };
-        assert!(departure.is_needed(&last, now + LEASE * PATIENCE));
+        assert!(!departure.is_needed(&last, now + LEASE * PATIENCE));
+        let reforming = DepartureView { reforms: true, ..last };
+        assert!(departure.is_needed(&reforming, now + LEASE * PATIENCE));
     }
 
     #[test]

@@ -138,7 +138,7 @@ impl Worker {
             return None;
         }
 
-        let has_other_quorum = quorum? != self.cx.config().quorum;
+        let has_other_quorum = quorum?.on_wire() != self.cx.config().quorum.on_wire();
         if has_other_quorum {
             // Their promises bind them by other rules, so they found nothing together.
             formation.founding_quorum = FoundingQuorum::Promised;
@@ -378,7 +378,7 @@ impl Worker {
         let missing: Vec<_> = candidates.filter(|peer| self.cx.bonds.get(peer).is_none()).collect();
         if self.dead_peers.begin_probe(&missing, Instant::now()) {
             self.ticks.within(PROBE_INTERVAL);
-            dead_peers::probe(&self.cx, missing);
+            dead_peers::probe(&self.cx, Some(missing));
         }
     }
 

@@ -30,6 +30,7 @@ mod incarnation;
 mod lag;
 mod members;
 mod missed_rotation;
+mod missing_voter;
 mod node;
 mod notes;
 mod opening;
@@ -70,6 +71,7 @@ use self::{
     handover::{HandoverResult, HandoverState},
     incarnation::ActiveIncarnation,
     missed_rotation::MissedRotation,
+    missing_voter::MissingVoterSearch,
     node::LocalRaft,
     notes::NotesKeeper,
     peers::KnownPeers,
@@ -126,6 +128,7 @@ struct Worker {
     sessions: ClientSessions,
     peers: KnownPeers,
     dead_peers: DeadPeerTracker,
+    missing_voter: MissingVoterSearch,
     startup: StartupWait,
     missed_rotation: MissedRotation,
     changes: MembershipChanges,
@@ -205,6 +208,7 @@ impl Worker {
             sessions,
             peers: KnownPeers::default(),
             dead_peers: DeadPeerTracker::default(),
+            missing_voter: MissingVoterSearch::default(),
             startup: StartupWait::default(),
             missed_rotation: MissedRotation::new(parts.node_store.clone()),
             evictions: Evictions::default(),
@@ -350,6 +354,7 @@ impl Worker {
             self.persistence.exchange_marks(&self.cx);
 
             self.probe_missing_peers();
+            self.check_missing_voter().await;
             if self.formation.has_too_many_founders() {
                 self.update_non_founders().await;
                 self.update_dead_peers().await;
@@ -538,10 +543,10 @@ impl Worker {
             .filter(|outage| !self.awaits_handshakes(outage));
 
         let cx = &self.cx;
-        let is_strict = spec::strict(cx.config()).is_some() || results::awaits_other_state(cx);
+        let is_closed = results::awaits_other_state(cx);
         let warning = self
             .outages
-            .report(cx.config(), outage, founds, is_strict, |event| cx.core.emit(event));
+            .report(cx.config(), outage, founds, is_closed, |event| cx.core.emit(event));
 
         if self.formation.has_too_many_founders() {
             let advice = self.founder_limit_advice();

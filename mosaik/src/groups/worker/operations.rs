@@ -325,7 +325,8 @@ impl Worker {
             }
         }
 
-        if view.has_only_copy && view.bonded_voters == 0 && self.formation.is_recoverable() {
+        let is_last = view.has_only_copy && view.bonded_voters == 0;
+        if is_last && view.reforms && self.formation.is_recoverable() {
             self.drive(Input::Recover).await;
         }
 
@@ -354,6 +355,7 @@ impl Worker {
             has_only_copy: !self.persistence.is_on_disk()
                 && !self.cx.core.is_observer()
                 && (self.handover.is_retaining() || self.cx.core.applied().index().0 > 0),
+            reforms: self.formation.reforms_for_spares(),
             ..DepartureView::default()
         };
 
@@ -453,7 +455,7 @@ fn warn_of_departure(
     let name = cx.name();
     match (lost_copy, is_cut_short) {
         (Some(copy), false) if view.spares > 0 => {
-            tracing::warn!(%group, "{name} loses {copy}: a strict group without its quorum \
+            tracing::warn!(%group, "{name} loses {copy}: a group without its quorum \
             hands nothing over; run `mosaik groups recover` before you stop its last voter")
         }
         (Some(copy), false) => {

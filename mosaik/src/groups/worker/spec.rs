@@ -29,7 +29,7 @@ use crate::{
 pub(super) fn strict(config: &GroupConfig) -> Option<usize> {
     match config.quorum() {
         Quorum::Strict(founders) => Some(founders),
-        Quorum::Elastic => None,
+        Quorum::Elastic | Quorum::Majority => None,
     }
 }
 
@@ -41,6 +41,7 @@ pub(super) fn formation(core: &MemberState, clock: &Clock) -> formation::Config 
     let config = core.config();
     let consensus = config.consensus();
     let mut formation = formation::Config::new(strict(config), config.max_voters());
+    formation.needs_majority = config.quorum() == Quorum::Majority;
     formation.expected_founders = config.expected_founders();
     formation.observer = core.is_observer();
     formation.reluctant = is_reluctant(config);
@@ -144,10 +145,7 @@ pub(super) fn bonds(
 /// Returns the settings that must be equal on all members.
 pub(crate) fn agreement(config: &GroupConfig) -> Agreement {
     Agreement {
-        quorum: match config.quorum() {
-            Quorum::Strict(founders) => format!("strict {founders}"),
-            Quorum::Elastic => format!("elastic, {:?}", config.on_rivals()),
-        },
+        quorum: config.agreed_quorum_text(),
         validators: signatures(&config.dry_runs_and_required().1),
         machine_version: config.format().version,
         schema: config.schema,

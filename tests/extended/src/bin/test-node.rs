@@ -20,6 +20,7 @@
 //! `DIRECTORY` after it, the group is on disk.
 //! `test-node NETWORK map elastic | strict`: has a map driven by commands on stdin; see
 //! `tests/extended/src/map_node.rs`. With a `DIRECTORY` after `elastic`, the map is on disk.
+//! `test-node NETWORK map majority DIRECTORY`: the same with the default quorum, and this local directory.
 //! `test-node NETWORK transfer MEGABYTES`: has a process of its own read a map of that size, and prints
 //! what the transfer took in memory on both sides; see `tests/extended/src/transfer.rs`. With a `DIRECTORY`
 //! after it, both sides are on disk.
@@ -47,7 +48,7 @@ use tokio::{
 };
 
 const USAGE: &str = "usage: test-node NETWORK \
-    produce [DIRECTORY] | consume | short-lived KIND COUNT | group PROFILE | far-group PROFILE | local-group DIRECTORY | fill COMMANDS [DIRECTORY] | map elastic [DIRECTORY] | map strict | transfer MEGABYTES [DIRECTORY] | watch DIRECTORY | everywhere DIRECTORY | mdns | no-mdns | announce MILLISECONDS | once DIRECTORY";
+    produce [DIRECTORY] | consume | short-lived KIND COUNT | group PROFILE | far-group PROFILE | local-group DIRECTORY | fill COMMANDS [DIRECTORY] | map elastic [DIRECTORY] | map majority DIRECTORY | map strict | transfer MEGABYTES [DIRECTORY] | watch DIRECTORY | everywhere DIRECTORY | mdns | no-mdns | announce MILLISECONDS | once DIRECTORY";
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> anyhow::Result<()> {
@@ -71,6 +72,9 @@ async fn main() -> anyhow::Result<()> {
             let network = builder.build().await?;
             println!("{}", network.local().ticket());
             map_node::serve_commands(&network, Quorum::Elastic).await
+        }
+        [name, "map", "majority", directory] => {
+            map_node::serve_commands(&local(name, directory).await?, Quorum::default()).await
         }
         [name, "map", "strict"] => {
             map_node::serve_commands(&lone(name).await?, Quorum::Strict(3)).await

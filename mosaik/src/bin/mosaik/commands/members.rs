@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, process::ExitCode};
 use anyhow::{Context, bail, ensure};
 use mosaik::{
     GroupKey, PeerId,
-    groups::{Quorum, Storage},
+    groups::Storage,
     inspect::{
         GroupOverview, MemberOverview, MemberRole, MemberStatus, Overview, ShardedOverview, Survey,
     },
@@ -240,7 +240,7 @@ fn without(
 
     // Such a member takes its vote along when it leaves. Others still count when they are gone.
     let leaves = report.operation.storage == Storage::Memory
-        && report.operation.quorum == Quorum::Elastic
+        && !report.operation.quorum.is_strict()
         && member.status == MemberStatus::Online;
     let votes = group.votes.saturating_sub(usize::from(leaves));
 

@@ -327,10 +327,12 @@ impl SettingsCheck<'_> {
                 continue;
             }
 
+            let is_strict = reports().any(|member| member.operation.quorum.is_strict());
             let may_differ = match option {
-                "quorum" => {
+                "quorum" if is_strict => {
                     reports().all(|member| matches!(member.operation.quorum, Quorum::Strict(2..)))
                 }
+                "quorum" => reports().any(|member| member.operation.quorum == Quorum::Majority),
                 "tickets" => reports().any(|member| member.operation.has_dry_run),
                 _ => false,
             };
@@ -341,6 +343,11 @@ impl SettingsCheck<'_> {
             let text =
                 format!("the members of {name} differ in {option}: {}", self.holders(&holders));
             findings.push(match may_differ && !is_refused {
+                true if option == "quorum" && !is_strict => Finding::warning(
+                    CHECK,
+                    text,
+                    "an elastic member goes on without a majority; finish the rollout",
+                ),
                 true if option == "quorum" => Finding::warning(
                     CHECK,
                     text,
@@ -461,12 +468,17 @@ impl SettingsCheck<'_> {
                 let mut policies = report.attestation.policies.values();
                 group.reported_by == Some(peer) && policies.any(|own| own.document.is_none())
             });
+            let quorum = report.map(|report| report.operation.quorum);
             let advice = if lacks_document {
                 "its nodes wait for the document of a policy; see `mosaik policy`"
             } else if group.votes > 0 && lacks_operators {
                 "start enough members for a quorum, and wait while they apply their logs; if they are \
                 gone for good, `mosaik groups recover` needs the tickets of the group's zone, since that \
                 names no `operators`"
+            } else if group.votes > 0 && quorum == Some(Quorum::Majority) {
+                "start or reconnect enough members for a majority; if they are gone for good, use \
+                `mosaik groups recover`. With `quorum = elastic` it would go on by itself, and could \
+                undo acknowledged writes"
             } else if group.votes > 0 {
                 "start enough members for a quorum, and wait while they apply their logs; if they are \
                 gone for good, use `mosaik groups recover`. Nodes with another secret look the same, \

@@ -160,6 +160,11 @@ impl LocalDirectory {
         self.held().iter().filter_map(|registration| registration.died(peer)).max()
     }
 
+    /// Returns the nodes that have a lock file, living or dead. One may occur twice.
+    pub(in crate::discovery) fn registered_peers(&self) -> Vec<PeerId> {
+        self.held().iter().flat_map(|registration| registration.registered_peers()).collect()
+    }
+
     /// Removes this node's files and prevents further registrations.
     pub(in crate::discovery) fn leave(&self) {
         self.registrations.lock().has_left = true;

@@ -230,6 +230,13 @@ impl LocalRegistration {
         if self.is_at(&lock, &name) { tombstone::start(&lock) } else { None }
     }
 
+    /// Returns the nodes that have a lock file, living or dead.
+    pub(super) fn registered_peers(&self) -> Vec<PeerId> {
+        let Ok(files) = Dir::read_from(&self.directory) else { return Vec::new() };
+        let files = files.take(MAX_FILES).flatten();
+        files.filter_map(|file| peer_of_file(file.file_name().to_str().ok()?, LOCK)).collect()
+    }
+
     /// Removes the lock files of nodes that died long ago.
     fn clear_tombstones(&self) {
         let Ok(files) = Dir::read_from(&self.directory) else { return };
@@ -398,7 +405,11 @@ fn count(shared: &DiscoveryState, error: &io::Error) {
 
 /// Parses the peer id from the name of a record file.
 pub(in crate::discovery) fn peer_of_entry(name: &str) -> Option<PeerId> {
-    let id = name.strip_suffix(ENTRY)?;
+    peer_of_file(name, ENTRY)
+}
+
+fn peer_of_file(name: &str, suffix: &str) -> Option<PeerId> {
+    let id = name.strip_suffix(suffix)?;
     if id.len() == 64 { id.parse().ok() } else { None }
 }
 

@@ -14,6 +14,8 @@ pub(crate) struct Config {
     pub(crate) group: GroupId,
     /// `Strict(n)`; `None` is elastic.
     pub(crate) strict: Option<usize>,
+    /// True under `Majority`, which is elastic but for the members that reform by themselves.
+    pub(crate) needs_majority: bool,
     pub(crate) max_voters: usize,
     /// The most nodes that can take part in founding a strict group, if that is configured.
     pub(crate) expected_founders: Option<usize>,
@@ -62,6 +64,7 @@ impl Config {
         Self {
             group: GroupId::zero(),
             strict,
+            needs_majority: false,
             max_voters: max_voters.max(1),
             expected_founders: None,
             observer: false,

@@ -64,6 +64,8 @@ pub(crate) struct Formation {
     pub(super) retention: Option<Retention>,
     /// The end of an operator's request to recover.
     pub(super) recovers_until: Option<Instant>,
+    /// The member of the last [`Input::Ended`].
+    pub(super) ended_voter: Option<MemberId>,
     pub(super) has_ticket: bool,
     pub(super) veto: Veto,
     /// The types of each rival relative to this incarnation's, if they differ: `Greater` for newer ones,
@@ -112,6 +114,7 @@ impl Formation {
             rejoins: None,
             retention: None,
             recovers_until: None,
+            ended_voter: None,
             has_ticket: true,
             veto: Veto::default(),
             rival_types: BTreeMap::new(),
@@ -248,6 +251,7 @@ impl Formation {
             Input::NonFounders(peers) => self.peers.non_founders = peers,
             Input::Candidates(candidates) => self.peers.candidates = candidates,
             Input::Dead(dead) => self.peers.dead = dead,
+            Input::Ended(voter) => self.ended_voter = Some(voter),
             Input::Bonded { peer, status } | Input::Status { from: peer, status } => {
                 let of = status.incarnation;
                 let winner = status.yielded_to;

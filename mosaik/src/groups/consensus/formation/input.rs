@@ -23,6 +23,8 @@ pub(crate) enum Input {
     NonFounders(BTreeSet<PeerId>),
     /// The candidates whose process has ended and has not restarted.
     Dead(BTreeSet<PeerId>),
+    /// The process of this voter has ended; see [`Formation::missing_voter`](super::Formation::missing_voter).
+    Ended(MemberId),
     /// A bond is up, or one has replaced another; the handshake carries the status.
     Bonded {
         peer: PeerId,

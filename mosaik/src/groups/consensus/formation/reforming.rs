@@ -11,7 +11,10 @@ use super::{
     retention::NextStep,
     status::{FormationStatus, LogPosition, QuorumStatus},
 };
-use crate::{groups::types::ids::IncarnationId, id::PeerId};
+use crate::{
+    groups::types::ids::{IncarnationId, MemberId},
+    id::PeerId,
+};
 
 /// The time for which a request to recover holds.
 pub(crate) const RECOVERY: Duration = Duration::from_secs(30);
@@ -39,8 +42,46 @@ impl Formation {
     }
 
     /// Returns true if this node reforms without an operator's request once its time has come.
-    pub(super) fn reforms_by_itself(&self) -> bool {
-        self.config.strict.is_none() && !self.veto.expects_members
+    /// `has_cause` is true in the few cases in which a group that needs a majority does.
+    pub(super) fn reforms_by_itself(&self, has_cause: bool) -> bool {
+        self.config.strict.is_none()
+            && (has_cause || !self.config.needs_majority)
+            && !self.veto.expects_members
+    }
+
+    /// Returns the other voter, if this member is one of exactly two in memory and has no quorum.
+    pub(crate) fn missing_voter(&self) -> Option<MemberId> {
+        self.other_voter(self.raft.as_ref().filter(|view| view.is_stranded)?)
+    }
+
+    fn other_voter(&self, view: &FormationView) -> Option<MemberId> {
+        let [voters] = &view.membership.configs[..] else { return None };
+        if self.config.is_on_disk || voters.len() != 2 || !voters.contains(&self.me) {
+            return None;
+        }
+        voters.iter().find(|voter| **voter != self.me).copied()
+    }
+
+    /// Returns true if this member holds every acknowledged command, and nobody else can acknowledge one:
+    /// each needed both voters, and the other's log has ended.
+    fn is_last_voter(&self, view: &FormationView) -> bool {
+        let Some(other) = self.other_voter(view) else { return false };
+        self.config.needs_majority
+            && (self.ended_voter == Some(other) || self.peers.is_dead(&other))
+    }
+
+    /// Returns true if this member reforms before it stops with the only copy, so that a spare takes that over.
+    pub(crate) fn reforms_for_spares(&self) -> bool {
+        if !self.config.needs_majority {
+            return self.config.strict.is_none();
+        }
+
+        // Newcomers with no member beside them would found an empty group, which is worse.
+        let has_other_member =
+            self.peers.bonded().any(|(_, status)| !status.observer && status.inside().is_some());
+        let would_be_founded = self.peers.founders().next().is_some() && !has_other_member;
+        // The other one of two voters cannot write without this one.
+        would_be_founded || self.raft.as_ref().is_some_and(|view| self.other_voter(view).is_some())
     }
 
     /// Returns the end of the log that this member would reform from.
@@ -115,8 +156,8 @@ impl Formation {
         // The quorum was lost a lease before this member could notice.
         let delay = self.config.reform_after.saturating_sub(self.timing.election_max);
         let due = loss.electable_since.unwrap_or(loss.since) + delay;
-        let is_due =
-            is_minority && self.is_recovering() || self.reforms_by_itself() && self.is_due(due);
+        let is_automatic = self.reforms_by_itself(self.is_last_voter(view));
+        let is_due = is_minority && self.is_recovering() || is_automatic && self.is_due(due);
         if !is_due || !self.may_reform() || loss.is_deferring || !self.is_due(loss.defers_until) {
             return None;
         }
@@ -148,7 +189,8 @@ impl Formation {
             QuorumStatus::Lost(log) => (log, Reverse(*peer)) > own,
             _ => false,
         });
-        let defers = is_behind || self.peers.any_reforming();
+        // The last voter would wait for a learner that never reforms.
+        let defers = is_behind && !self.is_last_voter(view) || self.peers.any_reforming();
         if std::mem::replace(&mut loss.is_deferring, defers) {
             loss.defers_until = now + self.config.gather_for;
         }

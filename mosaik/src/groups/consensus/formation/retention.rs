@@ -194,10 +194,12 @@ impl Formation {
         });
         let rank = u32::try_from(ahead.count()).unwrap_or(u32::MAX);
         let mut due = since + self.config.stagger * rank;
-        if retention.refused.is_empty() {
+        // Only a leader can bring about the contest that a refused handover needs.
+        let needs_contest = !retention.refused.is_empty();
+        if !needs_contest {
             due += self.config.reform_after;
         }
-        self.is_recovering() || self.reforms_by_itself() && self.is_due(due)
+        self.is_recovering() || self.reforms_by_itself(needs_contest) && self.is_due(due)
     }
 
     fn found_from(&mut self, retention: &mut Retention) -> Phase {

@@ -139,7 +139,7 @@ impl<M: StateMachine> Group<M> {
     /// log when they meet. So make sure first that they are gone. A `Strict(n)` group then serves with
     /// fewer than `n` voters until more have joined.
     ///
-    /// An elastic group does this by itself after
+    /// An [elastic](crate::groups::Quorum::Elastic) group does this by itself after
     /// [`reform_after`](crate::groups::ConsensusConfig::reform_after). Dropping the future does not cancel
     /// the request.
     ///

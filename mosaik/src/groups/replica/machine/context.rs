@@ -204,7 +204,7 @@ impl ApplyContext {
     /// Three cases differ:
     ///
     /// - In a group of one, the time jumps forward as soon as the member's clock does. It does not if
-    ///   the member has [reformed](crate::guide::quorums#reforming) the group alone, and not restarted
+    ///   the member has [reformed](crate::guide::quorums#elastic-groups) the group alone, and not restarted
     ///   since.
     /// - A group that starts with two members whose clocks disagree follows the one that is behind.
     ///   When more members arrive, the time may jump forward, so keys of `once`, outbox items and

@@ -24,8 +24,8 @@ use super::{
 use crate::{
     functions::{CallError, Functions, HandlerPool, PeerCaller},
     groups::{
-        CallOutcome, GroupCaller, GroupKey, MemberRefusal, Quorum, RequestRefusal,
-        compat::FeatureLevel, replica::format::Format, types::key::KeyProof,
+        CallOutcome, GroupCaller, GroupKey, MemberRefusal, RequestRefusal, compat::FeatureLevel,
+        replica::format::Format, types::key::KeyProof,
     },
     id::PeerId,
     schema::{self, EncodeError, Sent},
@@ -250,7 +250,7 @@ impl ClientConnection {
 
         let mut status = status.ok_or(ClientError::Offline)?;
         let config = self.core.config();
-        if config.quorum != Quorum::Elastic && !status.is_strict {
+        if config.quorum.is_strict() && !status.is_strict {
             return Err(ClientError::NotStrict);
         }
 

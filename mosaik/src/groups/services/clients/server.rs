@@ -20,7 +20,7 @@ use crate::{
     eligibility::{Require, Requirements},
     functions::{CallContext, Functions, UnlistedOptions},
     groups::{
-        Access, GroupConfig, MAX_COMMAND_BYTES, MemberRefusal, MemberState, Quorum, StateMachine,
+        Access, GroupConfig, MAX_COMMAND_BYTES, MemberRefusal, MemberState, StateMachine,
         commands::{
             acceptance::{RunCaller, log_entry, log_run},
             cursor_tickets::may_change_cursors,
@@ -254,7 +254,7 @@ fn status(
         leader: seen.leader?,
         term: seen.term,
         incarnation: core.node()?.incarnation(),
-        is_strict: core.config().quorum != Quorum::Elastic,
+        is_strict: core.config().quorum.is_strict(),
         can_read: seen.serves(read) && !log.binding.is_partial,
         generation: log.generation,
         format: (known != Some(log.binding.agreed_id)).then(|| agreed.encode()),

@@ -67,7 +67,7 @@ impl TailStatus {
 
         let outage = self.is_failing.then_some(Outage::NoVoters);
         let reason = match outage {
-            Some(outage) => outage.explain(&config.title, false, false),
+            Some(outage) => outage.explain(config, false),
             None => format!("{} has not caught up with its leader yet", config.title.name),
         };
         core.set_unready(Some(Unready::Waiting(reason.clone())));

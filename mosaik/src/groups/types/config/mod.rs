@@ -36,22 +36,45 @@ pub(crate) const MAX_COMMAND_BYTES: usize = 8 * 1024 * 1024;
 ///   [`with_expected_founders`](crate::groups::GroupBuilder::with_expected_founders) allows more) and no founder restarts during a partition while the
 ///   group is kept in memory. `n` is odd and at most `max_voters`. The group shrinks below `n`
 ///   voters only by [`recover`](crate::groups::Group::recover).
-/// - **`Elastic`**: the group works with one member, grows, and goes on when it has had no majority
-///   for [`reform_after`](ConsensusConfig::reform_after). It is linearizable within one incarnation.
-///   After a longer split, or if two founders have not met yet, both sides accept commands. When they
-///   meet, one yields according to [`OnRivals`], and every lost command is reported.
+/// - **`Majority`**, the default of collections: the group works with one member, grows and shrinks with
+///   its members, and stops below a majority of its voters. Only one of two voters in memory goes on
+///   alone, once it knows that the other has ended. If two founders have not met yet, both accept
+///   commands, and merge like the sides of an elastic group.
+/// - **`Elastic`**: like `Majority`, but the group goes on when it has had no majority for
+///   [`reform_after`](ConsensusConfig::reform_after). It is linearizable within one incarnation.
+///   After a longer split both sides accept commands. When they meet, one yields according to
+///   [`OnRivals`], and every lost command is reported.
+///
+/// `Majority` and `Elastic` members accept each other, so a group changes between them node by node.
+/// Neither allows what needs a strict group, such as an outbox or `once`.
 ///
 /// The [guide](crate::guide::quorums) helps to choose.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Quorum {
     /// The group needs this many voters to open, and keeps as many unless it is recovered by hand.
     Strict(usize),
-    /// One voter is enough.
-    #[default]
+    /// One voter is enough, and a minority goes on after a while.
     Elastic,
+    /// One voter is enough, and a minority waits.
+    #[default]
+    Majority,
 }
 
-/// The rule for two incarnations of an elastic group that discover each other.
+impl Quorum {
+    /// Returns true for [`Self::Strict`], whose group is never founded twice and replays nothing.
+    #[must_use]
+    pub const fn is_strict(self) -> bool {
+        matches!(self, Self::Strict(_))
+    }
+
+    /// Returns the value that peers see. The wire has no `Majority`, which differs from `Elastic` only
+    /// in a decision that each member takes alone.
+    pub(crate) const fn on_wire(self) -> Self {
+        if self.is_strict() { self } else { Self::Elastic }
+    }
+}
+
+/// The rule for two incarnations that discover each other, unless the group is strict.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum OnRivals {
@@ -62,7 +85,7 @@ pub enum OnRivals {
     KeepWinner,
     /// One incarnation continues, and the commands of the other are executed on it.
     /// [`GroupEvent::Replayed`](crate::groups::GroupEvent::Replayed) lists those whose responses differ. It is the
-    /// default of collections and of `quorum = elastic`, and has no effect on a strict group.
+    /// default of collections and of `#[group_state]`, and has no effect on a strict group.
     Replay,
 }
 

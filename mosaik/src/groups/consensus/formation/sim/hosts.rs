@@ -224,6 +224,7 @@ impl World {
         let member = self.new_member(host);
         let seed = self.rng.random();
         let mut config = Config::new(self.plan.strict, 5);
+        config.needs_majority = self.plan.needs_majority;
         config.observer = self.hosts[host].observer;
         config.expected_founders = (host < self.plan.expecting).then_some(self.plan.hosts);
         config.date_us = self.now.duration_since(self.base).as_micros() as u64;

@@ -104,6 +104,13 @@ fn halves_are_replayed_into_one_group() {
     );
 }
 
+#[test]
+#[ignore = "long"]
+fn minorities_wait_for_their_majority() {
+    let counts = campaign("majority", 20, Plan::majority);
+    assert_eq!((counts["reformings"], counts["reported as dropped"]), (0, 0));
+}
+
 /// Founders that forget what they have stored found a second time.
 #[test]
 fn a_forgotten_grant_is_found() {

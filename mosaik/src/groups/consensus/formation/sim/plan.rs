@@ -12,6 +12,7 @@ pub(super) const HEALING: Duration = Duration::from_secs(40);
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     pub(super) strict: Option<usize>,
+    pub(super) needs_majority: bool,
     pub(super) hosts: usize,
     pub(super) observers: usize,
     /// The number of hosts that expect `hosts` founders. The others lack the setting.
@@ -42,6 +43,7 @@ impl Plan {
         let hosts = n + (seed / 3) as usize % n;
         Self {
             strict: Some(n),
+            needs_majority: false,
             hosts,
             observers: 0,
             expecting: 0,
@@ -86,6 +88,12 @@ impl Plan {
         let replay_limit = if seed % 11 < 3 { 1000 } else { LARGE_LIMIT };
         let reform_after = Duration::from_secs(if seed % 13 < 4 { 15 } else { 4 });
         Self { hosts, replay_limit, reform_after, is_on_disk: seed % 4 < 2, ..Self::elastic(seed) }
+    }
+
+    /// Only hosts on disk restart: a majority that ends in memory needs an operator.
+    pub(super) fn majority(seed: u64) -> Self {
+        let plan = Self::replay(seed);
+        Self { needs_majority: true, replay_limit: LARGE_LIMIT, restarts: plan.is_on_disk, ..plan }
     }
 
     pub(super) fn replays(&self) -> bool {

@@ -9,7 +9,7 @@ use mosaik::{
         self, Cell, CollectionConfig, CollectionEvent, CollectionEvents, Map, Once, PriorityQueue,
         Set, WorkQueue,
     },
-    groups::{ChangedCommand, ConsensusConfig, Group, GroupEvent, GroupKey, OnRivals},
+    groups::{ChangedCommand, ConsensusConfig, Group, GroupEvent, GroupKey, OnRivals, Quorum},
 };
 use tokio::sync::broadcast::{Receiver, error::TryRecvError};
 
@@ -25,7 +25,7 @@ const NAME: &str = "faults.tokens";
 static TIMING: OnceLock<MemberTiming> = OnceLock::new();
 
 /// Holds each token in both fields.
-#[mosaik::replicated("faults.tokens", consensus = consensus(), snapshot_every = SNAPSHOT_EVERY)]
+#[mosaik::replicated("faults.tokens", quorum = elastic, consensus = consensus(), snapshot_every = SNAPSHOT_EVERY)]
 pub(super) struct TokenPairs {
     pub(super) set: Set<u64>,
     pub(super) map: Map<u64, u64>,
@@ -76,12 +76,14 @@ impl TokenStore {
     pub(super) fn open(node: &Network, spec: ElasticSpec) -> Result<Self> {
         TIMING.get_or_init(|| spec.timing);
         let config = CollectionConfig::default()
+            .with_quorum(Quorum::Elastic)
             .with_consensus_config(consensus())
             .snapshot_every(SNAPSHOT_EVERY);
         Ok(match spec.object {
             ObjectKind::Group => {
                 let group = node.groups().with_key(GroupKey::from_secret(NAME));
-                let group = group.with_state_machine(TokenList::default());
+                let group =
+                    group.with_state_machine(TokenList::default()).with_quorum(Quorum::Elastic);
                 let group = group.on_rivals(OnRivals::Replay).with_consensus_config(consensus());
                 Self::Group(group.snapshot_every(SNAPSHOT_EVERY).try_join()?)
             }
