@@ -14,7 +14,7 @@ use crate::{Counter, eventually, secs, trace, within};
 /// The events of a member.
 pub type Events = broadcast::Receiver<GroupEvent>;
 
-/// A member with the times of tests, to be given more options.
+/// An elastic member with the times of tests, to be given more options.
 pub fn builder(node: &Network) -> GroupBuilder<'_, Counter> {
     builder_of(node, Counter::default())
 }
@@ -25,10 +25,11 @@ pub fn builder_of(node: &Network, machine: Counter) -> GroupBuilder<'_, Counter>
     node.groups()
         .with_key(GroupKey::from_secret("tests"))
         .with_state_machine(machine)
+        .with_quorum(Quorum::Elastic)
         .with_consensus_config(ConsensusConfig::fast())
 }
 
-/// Joins with the default quorum.
+/// Joins an elastic group.
 pub fn join(node: &Network) -> Group<Counter> {
     builder(node).join()
 }

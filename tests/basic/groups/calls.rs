@@ -4,8 +4,8 @@ use mosaik::{
     Bytes, Network, UniqueId,
     futures::future::join_all,
     groups::{
-        ApplyContext, CommandError, ConsensusConfig, GroupEvent, GroupKey, Index, StateMachine,
-        decode_state, encode_state,
+        ApplyContext, CommandError, ConsensusConfig, GroupEvent, GroupKey, Index, Quorum,
+        StateMachine, decode_state, encode_state,
     },
     primitives::encoding::{DecodeError, EncodeError},
 };
@@ -110,7 +110,7 @@ async fn client_with_an_expired_session_can_submit_again(nodes: [Network; 2]) {
 async fn undecodable_command_is_rejected_without_effect(node: Network) {
     let builder = node.groups().with_key(GroupKey::from_secret("tests"));
     let builder = builder.with_consensus_config(ConsensusConfig::fast());
-    let group = builder.with_state_machine(Echo::default()).join();
+    let group = builder.with_state_machine(Echo::default()).with_quorum(Quorum::Majority).join();
     within(secs(20), "its start", group.when().online()).await;
     let refused = within(secs(5), "a command", group.execute(Lucky(UNLUCKY))).await.unwrap_err();
     let CommandError::Rejected { index } = refused else { panic!("{refused:?}") };

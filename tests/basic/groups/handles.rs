@@ -60,7 +60,8 @@ async fn second_join_of_a_node_must_agree_with_the_first(node: Network) {
     };
     assert_eq!(refused(builder(&node).with_quorum(Quorum::Strict(3)).try_join()), "quorum");
     assert_eq!(refused(builder(&node).require_ticket(For(DOOR)).try_join()), "validators");
-    let other = node.groups().with_key(key()).with_state_machine(Twin).try_join();
+    let other = node.groups().with_key(key()).with_state_machine(Twin);
+    let other = other.with_quorum(Quorum::Elastic).try_join();
     assert_eq!(other.unwrap_err(), JoinError::TypeMismatch(*first.id()));
     // Settings local to a member may differ.
     let second = builder(&node).with_consensus_config(ConsensusConfig::wan()).with_max_voters(3);
@@ -95,7 +96,8 @@ async fn group_that_cannot_be_announced_is_not_joined(node: Network) {
 async fn join_fails_after_the_network_ends(node: Network) {
     let groups = node.groups().clone();
     node.shutdown().await;
-    let refused = groups.with_key(key()).with_state_machine(Counter::default()).try_join();
+    let builder = groups.with_key(key()).with_state_machine(Counter::default());
+    let refused = builder.with_quorum(Quorum::Majority).try_join();
     assert_eq!(refused.unwrap_err(), JoinError::NetworkGone);
 }
 

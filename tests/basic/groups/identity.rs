@@ -27,7 +27,8 @@ async fn group_id_ignores_timing_options(nodes: [Network; 2]) {
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
 async fn different_key_or_machine_is_a_different_group(nodes: [Network; 3]) {
     let other_key = nodes[1].groups().with_key(GroupKey::from_secret("other"));
-    let other_key = other_key.with_state_machine(Counter::default()).join();
+    let other_key =
+        other_key.with_state_machine(Counter::default()).with_quorum(Quorum::Elastic).join();
     let machine = Counter { name: "tests.other", ..Counter::default() };
     let groups = [join(&nodes[0]), other_key, builder_of(&nodes[2], machine).join()];
     let ids: BTreeSet<_> = groups.iter().map(|group| *group.id()).collect();
@@ -162,6 +163,7 @@ async fn invalid_options_are_refused_before_joining(node: Network) {
     assert_eq!(none.unwrap_err(), JoinError::MaxVoters(0));
     let group = join(&node);
     let twin = node.groups().with_key(GroupKey::from_secret("tests"));
-    assert!(twin.with_state_machine(Counter::default()).try_join().is_ok());
+    let twin = twin.with_state_machine(Counter::default()).with_quorum(Quorum::Elastic);
+    assert!(twin.try_join().is_ok());
     within(secs(20), "its start", group.when().online()).await;
 }

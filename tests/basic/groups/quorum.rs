@@ -2,7 +2,9 @@
 
 use mosaik::{
     Network,
-    groups::{CommandError, Consistency, Group, GroupEvent, LeaveReason, QueryError},
+    groups::{
+        CommandError, Consistency, Group, GroupEvent, JoinError, LeaveReason, QueryError, Quorum,
+    },
     testing::Faults,
 };
 use mosaik_tests::{
@@ -199,13 +201,12 @@ async fn single_member_elastic_groups_merge(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn state_machine_without_a_quorum_is_warned_of_once(node: mosaik::Network) {
-    let log = mosaik_tests::node_log::NodeLog::listen();
-    let builder = |key: &str| node.groups().with_key(mosaik::GroupKey::from_secret(key));
-    let counter = |key| builder(key).with_state_machine(mosaik_tests::Counter::default());
-    let _silent =
-        (builder("a").join(), counter("b").with_quorum(mosaik::groups::Quorum::Elastic).join());
-    assert_eq!(log.count("names no quorum"), 0);
-    let _warned = ["c", "d"].map(|key| counter(key).join());
-    assert_eq!(log.count("names no quorum"), 1);
+async fn only_a_group_without_a_state_needs_no_quorum(node: mosaik::Network) {
+    let builder = || node.groups().with_key(mosaik::GroupKey::from_secret("key"));
+    assert_eq!(builder().try_join().unwrap().config().quorum(), Quorum::Majority);
+
+    let counter = || builder().with_state_machine(mosaik_tests::Counter::default());
+    assert_eq!(counter().try_join().err(), Some(JoinError::NoQuorum));
+    let failure = counter().join().failure().unwrap().to_string();
+    assert!(failure.contains("with_quorum(Quorum::Strict(3))"), "{failure}");
 }

@@ -12,7 +12,7 @@ use mosaik::{
     discovery::PeerEntry,
     functions::CallError,
     futures::StreamExt,
-    groups::{ConsensusConfig, GroupKey},
+    groups::{ConsensusConfig, GroupKey, Quorum},
     tickets::{
         ChronoDuration, EdDsaSigningKey, Es256SigningKey, Es384SigningKey, Expiration, Hs256,
         Hs384, Hs512, JwkSet, Jwt, JwtAlgorithm, JwtTicketBuilder, SigningKey, Ticket,
@@ -121,7 +121,8 @@ async fn key_order_is_named_in_the_refusal_or_ignored(nodes: [Network; 2]) {
     let join = |index: usize, name: &str, set: JwkSet| {
         let group = nodes[index].groups().with_key(GroupKey::from_secret(name));
         let members = Jwt::with_key_set(set).add_key(key.verifying_key());
-        group.with_state_machine(Counter::default()).require_ticket(members).join()
+        let group = group.with_state_machine(Counter::default()).with_quorum(Quorum::Majority);
+        group.require_ticket(members).join()
     };
     for node in &nodes {
         node.discovery().add_ticket(office.build(&node.local().id())).unwrap();
@@ -262,7 +263,7 @@ async fn groups_and_functions_enforce_tokens(nodes: [Network; 2]) {
     show(&nodes[1], 60);
     let join = |node: &Network| {
         let group = node.groups().with_key(GroupKey::from_secret("tokens"));
-        let group = group.with_state_machine(Counter::default());
+        let group = group.with_state_machine(Counter::default()).with_quorum(Quorum::Elastic);
         let group = group.with_consensus_config(ConsensusConfig::fast());
         group.require_ticket(members.clone()).join()
     };

@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 use mosaik::{
     Network,
     collections::{Map, Set},
-    groups::{FailureCause, Group, GroupKey, Storage, StorageError},
+    groups::{FailureCause, Group, GroupKey, Quorum, Storage, StorageError},
     testing::Simulation,
 };
 use mosaik_tests::{Counter, node_log::NodeLog, private_dir, secs, within};
@@ -19,7 +19,7 @@ async fn on_disk(simulation: &Simulation, directory: &Path) -> Network {
 
 fn counter(node: &Network, key: &str) -> Group<Counter> {
     let builder = node.groups().with_key(GroupKey::from_secret(key)).snapshot_every(1);
-    builder.with_state_machine(Counter::default()).join()
+    builder.with_state_machine(Counter::default()).with_quorum(Quorum::Elastic).join()
 }
 
 /// Returns the files of the store that have this extension.

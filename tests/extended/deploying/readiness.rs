@@ -158,6 +158,7 @@ fn member_is_offline_while_it_is_thousands_of_commands_behind() {
                     .groups()
                     .with_key(GroupKey::from_secret("lag"))
                     .with_state_machine(machine)
+                    .with_quorum(Quorum::Elastic)
                     .join()
             };
             let writer = join(0, Counter::default());

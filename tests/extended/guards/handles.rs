@@ -5,7 +5,7 @@ use mosaik::{
     collections::{CollectionConfig, CollectionWriter, Map},
     declare,
     discovery::PeerInfo,
-    groups::{ConsensusConfig, JoinError, Storage},
+    groups::{ConsensusConfig, GroupConfig, GroupKey, JoinError, OnRivals, Quorum, Storage},
     streams::producer::{BuilderError, OnLag, SendError},
     testing,
     tickets::DryRun,
@@ -151,7 +151,14 @@ async fn state_stored_without_the_declared_tickets_opens_with_them(mut nodes: [N
     assert_eq!((after.id(), after.read(|state| state.0)), (before.id(), 2));
 }
 
-#[mosaik::group_state("guards.durable", quorum = 1, storage = "disk", consensus = ConsensusConfig::fast())]
+#[mosaik::group_state(
+    "guards.durable",
+    quorum = 3,
+    max_voters = 3,
+    expected_founders = 7,
+    storage = "disk",
+    consensus = ConsensusConfig::fast()
+)]
 #[derive(Clone, Default)]
 struct Durable(bool);
 
@@ -162,12 +169,39 @@ impl Durable {
     }
 }
 
-#[mosaik::network_test(sim)]
-async fn builder_takes_the_declared_timing_and_warns_of_the_storage(node: Network) {
-    let log = NodeLog::listen();
-    let group = builder::<Durable>(&node).try_join().unwrap();
-    assert_eq!(*group.config().consensus(), ConsensusConfig::fast());
+#[mosaik::group_state("guards.lenient", quorum = majority)]
+#[derive(Clone, Default)]
+struct Lenient(bool);
 
-    builder::<Durable>(&node).with_storage(Storage::Memory).try_join().unwrap();
-    assert_eq!(log.count("has the node's storage"), 1);
+#[mosaik::group_state]
+impl Lenient {
+    pub fn set(&mut self) {
+        self.0 = true;
+    }
+}
+
+#[mosaik::network_test(sim, disk)]
+async fn builder_takes_every_declared_option(node: Network) {
+    let builder = |key| node.groups().with_key(GroupKey::from_secret(key));
+    let options = |config: &GroupConfig| {
+        (config.quorum(), config.max_voters(), config.expected_founders(), config.storage())
+    };
+
+    let group = builder("a").with_state_machine(Durable::default()).try_join().unwrap();
+    assert_eq!(*group.config().consensus(), ConsensusConfig::fast());
+    assert_eq!(options(group.config()), (Quorum::Strict(3), 3, Some(7), Storage::Disk));
+
+    let own = builder("b").with_quorum(Quorum::Elastic).with_storage(Storage::Memory);
+    let group = own.with_state_machine(Durable::default()).try_join().unwrap();
+    assert_eq!(options(group.config()), (Quorum::Elastic, 3, None, Storage::Memory));
+
+    let group = builder("c").with_state_machine(Lenient::default()).try_join().unwrap();
+    let config = group.config();
+    assert_eq!((config.quorum(), config.on_rivals()), (Quorum::Majority, OnRivals::Replay));
+}
+
+#[mosaik::network_test(sim)]
+async fn builder_refuses_a_declared_disk_that_the_node_lacks(node: Network) {
+    let joined = node.groups().with_key(key()).with_state_machine(Durable::default()).try_join();
+    assert!(matches!(joined, Err(JoinError::Storage(_))), "{joined:?}");
 }

@@ -240,7 +240,8 @@ async fn hashed_key_is_compared_and_answered_after_a_switch(mut nodes: [Network;
 
 #[mosaik::network_test(sim, seed = 1)]
 async fn elastic_group_refuses_keys(nodes: [Network; 1]) {
-    let counter = nodes[0].groups().with_key(key()).with_state_machine(Counter::default()).join();
+    let counter = nodes[0].groups().with_key(key()).with_state_machine(Counter::default());
+    let counter = counter.with_quorum(Quorum::Elastic).join();
     let refused = within(counter.execute_once("a", 1)).await;
     assert!(matches!(refused, Err(CommandError::Once(_, OnceError::Elastic))), "{refused:?}");
 }

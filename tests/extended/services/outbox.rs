@@ -5,7 +5,9 @@ use std::time::Duration;
 use futures::{StreamExt, future::join_all};
 use mosaik::{
     Network,
-    groups::{Connect, Delivery, GroupKey, JoinError, Offset, Outbox, OutboxError, Subscription},
+    groups::{
+        Connect, Delivery, GroupKey, JoinError, Offset, Outbox, OutboxError, Quorum, Subscription,
+    },
     testing::assert_no_divergence,
 };
 use tokio::time::{Instant, sleep, timeout};
@@ -166,7 +168,10 @@ async fn outboxes_are_trimmed_by_age_and_by_size(nodes: [Network; 1]) {
     assert_eq!(events.read(|it| it.recent.len()), 0);
 
     let elastic = nodes[0].groups().with_key(GroupKey::from_secret("elastic"));
-    let refused = elastic.with_state_machine(Events::<u8>::default()).try_join();
+    let refused = elastic
+        .with_quorum(Quorum::Majority)
+        .with_state_machine(Events::<u8>::default())
+        .try_join();
     assert_eq!(refused.err(), Some(JoinError::ElasticOutbox));
 }
 

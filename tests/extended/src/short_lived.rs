@@ -6,7 +6,7 @@ use mosaik::{
     Network,
     collections::Map,
     futures::{StreamExt, future::try_join_all},
-    groups::GroupKey,
+    groups::{GroupKey, Quorum},
 };
 use mosaik_tests::{Counter, execute_with_retry, lone, resident_bytes};
 
@@ -81,7 +81,7 @@ async fn collection(here: &Network, there: &Network, handle: u64) -> anyhow::Res
 /// A group of one member.
 async fn group(here: &Network, handle: u64) -> anyhow::Result<()> {
     let builder = here.groups().with_key(GroupKey::from_secret(&*format!("group {handle}")));
-    let group = builder.with_state_machine(Counter::default()).join();
+    let group = builder.with_state_machine(Counter::default()).with_quorum(Quorum::Majority).join();
     group.when().online().await;
     execute_with_retry(&group, 1).await?;
     Ok(())

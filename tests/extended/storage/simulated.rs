@@ -134,7 +134,8 @@ async fn last_copy_is_not_founded_anew_after_damage_or_restarts(mut nodes: [Netw
         nodes.restart(0).await;
     }
     let builder = nodes[0].groups().with_key(mosaik::GroupKey::from_secret("another"));
-    assert_eq!(count(&builder.with_state_machine(Counter::default()).join(), 1).await, 1);
+    let builder = builder.with_state_machine(Counter::default()).with_quorum(Quorum::Elastic);
+    assert_eq!(count(&builder.join(), 1).await, 1);
 }
 
 #[mosaik::group_state("storage.archive", quorum = 1, storage = "disk")]

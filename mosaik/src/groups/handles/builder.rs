@@ -107,6 +107,11 @@ fn named_schemas(
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum JoinError {
+    /// The state machine is written by hand, and its builder names no quorum.
+    #[error(
+        "say who must agree: `with_quorum(Quorum::Strict(3))` makes every result final, `Quorum::Majority` also starts with one member, and `Quorum::Elastic` also goes on without a majority"
+    )]
+    NoQuorum,
     /// The strict quorum is even or zero, so two halves could each have enough founders.
     #[error("the quorum of a strict group is an odd number of founders, not {0}")]
     EvenQuorum(usize),
@@ -223,8 +228,8 @@ impl<'g> GroupBuilder<'g> {
     /// [`GroupEvent::StartReplaced`](crate::groups::GroupEvent::StartReplaced).
     ///
     /// The tickets that a `#[group_state]` requires hold beside those of this builder, and its other
-    /// options are the builder's defaults. The exceptions are `quorum`, `on_rivals`, `max_voters`,
-    /// `expected_founders` and `storage`: set those here.
+    /// options are the builder's defaults. A machine that is written by hand needs
+    /// [`with_quorum`](Self::with_quorum).
     ///
     /// ```no_run
     /// use mosaik::groups::{GroupKey, Quorum};
@@ -295,16 +300,7 @@ impl<'g> GroupBuilder<'g> {
         if !options.is_declared
             && let Some(declare) = declared
         {
-            let declared = declare(Self::new(groups, key)).options;
-            if options.storage.is_none()
-                && declared.storage.is_some_and(|storage| storage != groups.0.node.storage)
-            {
-                tracing::warn!(
-                    "group {name} has the node's storage, not the declared one, since it is joined through the builder; choose one with `with_storage`, \
-                    as the other members do"
-                );
-            }
-            options.add_declared(declared);
+            options.add_declared(declare(Self::new(groups, key)).options);
         }
 
         let operator_key = key;
@@ -350,7 +346,7 @@ impl<'g> GroupBuilder<'g> {
             key,
             consensus: options.consensus.unwrap_or_default(),
             quorum: options.quorum.unwrap_or_default(),
-            on_rivals: options.on_rivals,
+            on_rivals: options.on_rivals.unwrap_or_default(),
             storage: groups.storage_of(options.storage, zone.is_some()),
             max_voters: options.max_voters.unwrap_or(DEFAULT_MAX_VOTERS),
             expected_founders: options.expected_founders,
@@ -413,17 +409,18 @@ impl<M> GroupBuilder<'_, M> {
     }
 
     /// Sets the quorum mode, which must be the same on all members except while it
-    /// [changes](crate::guide::operating#changing-the-quorum). Default: [`Quorum::Elastic`], which
-    /// can discard acknowledged commands. A state machine that relies on the default gets a warning.
+    /// [changes](crate::guide::operating#changing-the-quorum). Default: that of the
+    /// `#[group_state]`, or [`Quorum::Majority`] for a group that only elects a leader. A machine that is
+    /// written by hand has none, and fails with [`JoinError::NoQuorum`].
     pub fn with_quorum(mut self, quorum: Quorum) -> Self {
         self.options.quorum = Some(quorum);
         self
     }
 
-    /// Sets the rule for two incarnations that discover each other. Default:
-    /// [`OnRivals::KeepWinner`].
+    /// Sets the rule for two incarnations that discover each other. Default: that of the
+    /// `#[group_state]`, or else [`OnRivals::KeepWinner`].
     pub fn on_rivals(mut self, rule: OnRivals) -> Self {
-        self.options.on_rivals = rule;
+        self.options.on_rivals = Some(rule);
         self
     }
 
@@ -580,8 +577,9 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     }
 
     fn join_as(self, preference: LeadershipPreference) -> Group<M> {
+        let has_quorum = self.check_quorum();
         let (groups, config, machine) = self.into_parts(preference);
-        match groups.join(config.clone(), machine.clone()) {
+        match has_quorum.and_then(|()| groups.join(config.clone(), machine.clone())) {
             Ok(group) => group,
             Err(error) => {
                 log_failed_join(&config, &error);
@@ -595,9 +593,19 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     /// # Errors
     /// See [`JoinError`].
     pub fn try_join(self) -> Result<Group<M>, JoinError> {
+        self.check_quorum()?;
         let preference = self.machine.leadership_preference();
         let (groups, config, machine) = self.into_parts(preference);
         groups.join(config, machine)
+    }
+
+    /// Refuses a state for which neither the builder nor an attribute names a quorum.
+    fn check_quorum(&self) -> Result<(), JoinError> {
+        let has_state = TypeId::of::<M>() != TypeId::of::<NoOp>();
+        if has_state && self.options.quorum.is_none() && M::__options().is_none() {
+            return Err(JoinError::NoQuorum);
+        }
+        Ok(())
     }
 
     /// Returns a [client](Client) of the group instead of joining it. The state machine only names the
@@ -626,17 +634,9 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     {
         let Self { groups, key, options, machine } = self;
         let signature = machine.signature();
-        let lacks_quorum = options.quorum.is_none()
-            && options.on_rivals == OnRivals::default()
-            && TypeId::of::<M>() != TypeId::of::<NoOp>();
-
         let builder = GroupBuilder { groups, key, options, machine: () };
         let config =
             builder.into_config::<M>(signature, machine.version(), machine.schema(), preference);
-
-        if lacks_quorum {
-            warn_of_default_quorum(groups, &config, TypeId::of::<M>());
-        }
         (groups, config, machine)
     }
 }
@@ -645,13 +645,6 @@ pub(super) fn log_failed_join(config: &GroupConfig, error: &dyn std::error::Erro
     let group = config.id.fmt_short();
     let name = &config.title.name;
     tracing::error!(%group, %error, "cannot join the {name}; fix the cause, and join again");
-}
-
-/// Warns once for each type of machine.
-fn warn_of_default_quorum(groups: &Groups, config: &GroupConfig, machine: TypeId) {
-    if groups.0.default_quorums.lock().insert(machine) {
-        tracing::warn!(group = %config.id.fmt_short(), "{} names no quorum, so it is elastic, and discards one side's acknowledged commands after a split; choose one with `with_quorum`", config.title.name);
-    }
 }
 
 pub(crate) fn check(config: &GroupConfig) -> Result<(), JoinError> {

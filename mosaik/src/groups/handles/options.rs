@@ -17,7 +17,7 @@ pub(super) struct GroupOptions {
     pub(super) name: Option<Arc<str>>,
     pub(super) consensus: Option<ConsensusConfig>,
     pub(super) quorum: Option<Quorum>,
-    pub(super) on_rivals: OnRivals,
+    pub(super) on_rivals: Option<OnRivals>,
     pub(super) storage: Option<Storage>,
     pub(super) max_voters: Option<usize>,
     pub(super) expected_founders: Option<usize>,
@@ -39,9 +39,6 @@ pub(super) struct GroupOptions {
 
 impl GroupOptions {
     /// Adds the attribute's requirements, and its values where these have none.
-    ///
-    /// The quorum, the voters and the storage stay: groups that released programs have founded through
-    /// the builder would refuse a member with others.
     pub(super) fn add_declared(&mut self, declared: Self) {
         self.inherited_validators = declared.validators.clone();
         self.inherited_validators.retain(|inherited| {
@@ -56,7 +53,15 @@ impl GroupOptions {
             self.client_tickets.admission = declared.client_tickets.admission;
         }
 
+        self.quorum = self.quorum.or(declared.quorum);
+        if self.quorum.is_some_and(Quorum::is_strict) {
+            self.expected_founders = self.expected_founders.or(declared.expected_founders);
+        }
+
         self.is_family |= declared.is_family;
+        self.on_rivals = self.on_rivals.or(declared.on_rivals);
+        self.storage = self.storage.or(declared.storage);
+        self.max_voters = self.max_voters.or(declared.max_voters);
         self.consensus = self.consensus.take().or(declared.consensus);
         self.snapshot_every = self.snapshot_every.or(declared.snapshot_every);
         self.holds_readiness = self.holds_readiness.or(declared.holds_readiness);

@@ -138,8 +138,6 @@ pub(crate) struct Registry {
     grid: TickGrid,
     /// Set if a test compares each command.
     pub(crate) recorder: OnceLock<CallRecorder>,
-    /// The state machines that have been warned of the default quorum.
-    pub(super) default_quorums: Mutex<BTreeSet<TypeId>>,
     /// The members that could not be opened, also those of a group that the node is in already.
     pub(super) unopened: WeakList<MemberState>,
     /// The instances of the families that this node uses. Its start-up waits for none that only peers hold.
@@ -168,7 +166,6 @@ impl Registry {
             bonds,
             grid: TickGrid::new(),
             recorder: OnceLock::new(),
-            default_quorums: Mutex::default(),
             unopened: WeakList::default(),
             instances: Mutex::default(),
             leaders: Arc::default(),

@@ -9,7 +9,7 @@ use anyhow::{bail, ensure};
 use mosaik::{
     collections::{Cell, CollectionConfig},
     discovery::{Config, NodeTicket},
-    groups::{ConsensusConfig, GroupKey},
+    groups::{ConsensusConfig, GroupKey, Quorum},
     tickets::TrustZone,
 };
 use mosaik_tests::{Counter, eventually, lone, secs};
@@ -37,6 +37,7 @@ async fn main() -> anyhow::Result<()> {
 
     let machine = if is_writer { Counter::default() } else { Counter::observer() };
     let group = node.groups().with_key(GroupKey::from_secret("tests")).with_state_machine(machine);
+    let group = group.with_quorum(Quorum::Majority);
     let group = group.with_consensus_config(ConsensusConfig::fast()).zone("billing").join();
     let config = CollectionConfig::default().zone("billing");
     let mut commands = mosaik_examples::input::lines();
