@@ -200,6 +200,7 @@ pub mod monitoring {
         },
         replica::{
             format::{HoldReason, UpgradeHold, UpgradeStatus},
+            machine::Overwrite,
             replay::{ChangedCommand, DropReason, DroppedCalls},
         },
         types::error::{Error, OperateError, backup::BackupError, storage::StorageError},

@@ -9,7 +9,6 @@ use mosaik::{
     groups::ConsensusConfig,
     testing::Faults,
 };
-use mosaik_tests::node_log::NodeLog;
 
 use super::*;
 
@@ -88,27 +87,39 @@ async fn replayed_pop_takes_the_same_element(nodes: [Network; 3]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn default_that_overwrites_the_other_sides_value_is_logged(nodes: [Network; 3]) {
+async fn replay_lists_each_write_that_overwrites(nodes: [Network; 3]) {
     let [few, many, _third] = open(&nodes).await;
-    few.map().insert(4, 0).await.unwrap();
+    few.map().extend([(4, 0), (5, 0), (6, 0)]).await.unwrap();
     split(&nodes).await;
-    many.map().extend([(1, 7), (2, 0)]).await.unwrap();
+    many.map().extend([(1, 7), (2, 0), (4, 7), (6, 7)]).await.unwrap();
+    many.map().remove(&5).await.unwrap();
     many.cell().write(7).await.unwrap();
     many.queue().insert(1, 1, 7).await.unwrap();
 
-    // Of the map's keys, the others have an equal value, none, and one that this side knew.
-    for (key, value) in [(1, 0), (2, 0), (3, 0), (4, 1)] {
-        few.map().insert(key, value).await.unwrap();
-    }
-    few.cell().write(0).await.unwrap();
-    few.queue().insert(1, 1, 0).await.unwrap();
+    // The others have an equal value for one of these keys, and none for the other.
+    few.map().insert(2, 0).await.unwrap();
+    few.map().insert(3, 0).await.unwrap();
 
-    let log = NodeLog::listen();
+    let overwrites = [
+        ("map.insert", few.map().insert(1, 0).await.unwrap()),
+        ("map.insert", few.map().insert(4, 1).await.unwrap()),
+        ("map.insert", few.map().insert(5, 1).await.unwrap()),
+        ("map.remove", few.map().remove(&6).await.unwrap()),
+        ("cell.write", few.cell().write(0).await.unwrap()),
+        ("queue.insert", few.queue().insert(1, 1, 0).await.unwrap()),
+    ];
+
+    let mut events = many.events();
     heal(&nodes, &few, &[]).await;
-    sleep(secs(1)).await;
-    for method in ["map.insert", "cell.write", "queue.insert"] {
-        assert_eq!(log.count(method), nodes.len(), "{method}");
-    }
+    let writes = loop {
+        let event = within(secs(1), "the overwrites", events.recv()).await.unwrap();
+        if let CollectionEvent::Overwritten { writes, .. } = event {
+            break writes;
+        }
+    };
+    assert!(writes.iter().all(|write| write.caller == nodes[0].local().id()));
+    let listed = Vec::from_iter(writes.iter().map(|write| (&write.method[..], write.index)));
+    assert_eq!(listed, overwrites.map(|(method, version)| (method, *version)));
 }
 
 #[mosaik::network_test(sim, seed = 1)]

@@ -150,7 +150,7 @@ pub(super) type WorkingFields = Vec<Box<dyn WorkingField>>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum WriteEffect {
     Nothing,
-    /// It has added or removed entries, or written the values that they had.
+    /// It has added entries, removed some by position, or written the values that they had.
     Change,
     Overwrite,
 }

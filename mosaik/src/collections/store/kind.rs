@@ -158,7 +158,7 @@ pub trait CollectionKind: Sized + 'static {
         true
     }
 
-    /// Returns true if the event replaces a value with another.
+    /// Returns true if the event replaces a value with another, or removes that of a key.
     fn is_overwrite(_: &Self::Event) -> bool {
         false
     }

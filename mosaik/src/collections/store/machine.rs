@@ -27,6 +27,7 @@ use crate::{
     groups::{
         ApplyContext, CallsReader, ErasedMachine, FrozenMachine, Index, MAX_COMMAND_BYTES,
         MachinePanic, MachineResponse, Reply, ResponseSink,
+        monitoring::Overwrite,
         replica::format::{FormatBinding, FormatRefusal, Translation},
     },
     id::{Digest, PeerId},
@@ -41,9 +42,6 @@ use crate::{
         state_writer::{StateWriter, in_batches},
     },
 };
-
-/// The most overwrites that are logged between two publications of the state.
-const MAX_LOGGED_OVERWRITES: usize = 10;
 
 pub(super) struct StoreMachine {
     kinds: Vec<FieldKind>,
@@ -66,7 +64,6 @@ pub(super) struct StoreMachine {
     is_torn: bool,
     /// A refused command was logged since the state was last published; further ones are not.
     warned: bool,
-    logged_overwrites: usize,
     /// The zone of all members.
     zone: Option<&'static ZoneLabel>,
 }
@@ -88,7 +85,6 @@ impl StoreMachine {
             is_replaced: false,
             is_torn: false,
             warned: false,
-            logged_overwrites: 0,
             zone: None,
         }
     }
@@ -154,7 +150,7 @@ impl StoreMachine {
         }
     }
 
-    fn apply_one(&mut self, command: &[u8], ctx: &ApplyContext) -> Result<(), WriteRefusal> {
+    fn apply_one(&mut self, command: &[u8], ctx: &mut ApplyContext) -> Result<(), WriteRefusal> {
         let mut at =
             CommandOrigin { index: ctx.index().0, time_us: ctx.time_us(), caller: ctx.caller() };
         self.response.clear();
@@ -179,13 +175,10 @@ impl StoreMachine {
         let replay = Execution::Replay { note: &first.note, entry, overwrites: &mut overwrites };
         self.apply_command(command, &at, Some(replay))?;
 
-        if overwrites && self.logged_overwrites < MAX_LOGGED_OVERWRITES {
-            self.logged_overwrites += 1;
-            tracing::warn!(
-                group = %ctx.group_id().fmt_short(), caller = %at.caller.fmt_short(),
-                index = %first.index, method = %self.method_name(command),
-                "a replayed write has overwritten a value, which it did not at first; insert defaults with `try_exchange`"
-            );
+        if overwrites {
+            let method = self.method_name(command);
+            let overwrite = Overwrite { caller: at.caller, index: first.index, method };
+            ctx.overwrites.push(overwrite);
         }
         Ok(())
     }
@@ -314,7 +307,6 @@ impl ErasedMachine for StoreMachine {
 
         self.warned = false;
         self.is_torn = false;
-        self.logged_overwrites = 0;
         if self.is_replaced || self.hidden.is_some() {
             return self.begin(version);
         }

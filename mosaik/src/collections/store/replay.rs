@@ -22,8 +22,8 @@ const NO_OVERWRITE: u8 = 2;
 pub(super) enum Execution<'a> {
     /// The first, which appends its note.
     First(&'a mut BytesMut),
-    /// A replay with that note. It sets `overwrites` if it
-    /// overwrites a value, though the first run did not.
+    /// A replay with that note. It sets `overwrites` if it replaces or removes a value, or if the first run
+    /// did and the value has gone since.
     Replay { note: &'a [u8], entry: ReplayEntry, overwrites: &'a mut bool },
 }
 
@@ -57,7 +57,11 @@ impl Execution<'_> {
             Self::Replay { note: [], .. } => {}
             Self::Replay { note: [first, note @ ..], entry, overwrites } => {
                 let effect = field.replay(command, at, response, (note, entry))?;
-                *overwrites |= *first == NO_OVERWRITE && effect == WriteEffect::Overwrite;
+                *overwrites |= match effect {
+                    WriteEffect::Nothing => false,
+                    WriteEffect::Change => *first == MAY_OVERWRITE,
+                    WriteEffect::Overwrite => true,
+                };
             }
         }
 

@@ -8,7 +8,9 @@ use tokio::sync::broadcast::{
 };
 
 use crate::{
-    groups::{ChangedCommand, DroppedCalls, GroupEvent, LeaveReason, StorageError},
+    groups::{
+        ChangedCommand, DroppedCalls, GroupEvent, LeaveReason, StorageError, monitoring::Overwrite,
+    },
     id::PeerId,
 };
 
@@ -93,6 +95,12 @@ pub enum CollectionEvent {
         /// The writes that could not be replayed.
         dropped: Vec<DroppedCalls>,
     },
+    /// Replayed writes have overwritten values. See [`GroupEvent::Overwritten`].
+    #[non_exhaustive]
+    Overwritten {
+        /// The writes, in the order of the replay.
+        writes: Vec<Overwrite>,
+    },
     /// This node's copy had writes that the collection no longer has. See [`GroupEvent::Merged`].
     #[non_exhaustive]
     WritesLost {
@@ -129,6 +137,7 @@ impl CollectionEvent {
             GroupEvent::Replayed { same, changed, dropped } => {
                 Self::Replayed { same, changed, dropped }
             }
+            GroupEvent::Overwritten { writes } => Self::Overwritten { writes },
             GroupEvent::Merged { dropped: writes @ 1.., .. } => Self::WritesLost { writes },
             GroupEvent::Upgraded { .. } => Self::Upgraded,
             GroupEvent::MemberEntriesExpired { expired, restored } => {

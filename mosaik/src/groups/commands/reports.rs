@@ -16,10 +16,11 @@ pub(super) fn emit_new(core: &MemberState, replica: &mut Replica) {
         return;
     }
 
-    let ReplayReport { same, mut changed, dropped, .. } = match take_new(core, replica.history()) {
-        report if report.is_empty() => return,
-        report => report,
-    };
+    let ReplayReport { same, mut changed, dropped, overwrites, .. } =
+        match take_new(core, replica.history()) {
+            report if report.is_empty() => return,
+            report => report,
+        };
     #[cfg(any(test, feature = "faults"))]
     if crate::test_hooks::faults::is_present(crate::test_hooks::faults::Fault::HidesChanges) {
         changed.clear();
@@ -41,6 +42,11 @@ pub(super) fn emit_new(core: &MemberState, replica: &mut Replica) {
     }
 
     core.emit(GroupEvent::Replayed { same, changed, dropped });
+    if !overwrites.is_empty() {
+        tracing::warn!(%group, writes = overwrites.len(), "{name}: replayed writes have overwritten values, which may be newer; \
+            the event `Overwritten` lists them");
+        core.emit(GroupEvent::Overwritten { writes: overwrites });
+    }
 }
 
 fn take_new(core: &MemberState, history: &CallHistory) -> ReplayReport {

@@ -226,6 +226,15 @@ pub enum GroupEvent {
         /// The calls that could not be replayed.
         dropped: Vec<crate::groups::DroppedCalls>,
     },
+    /// Replayed writes of a collection have overwritten values. Follows [`Self::Replayed`] on the members
+    /// of the winning half.
+    ///
+    /// A replay cannot tell which half has written a value, so the list has each such write.
+    #[non_exhaustive]
+    Overwritten {
+        /// The writes, in the order of the replay.
+        writes: Vec<crate::groups::monitoring::Overwrite>,
+    },
     /// This member has given up its state for that of another incarnation, without a replay: under
     /// [`OnRivals::KeepWinner`](crate::groups::OnRivals::KeepWinner), after
     /// [`Group::recover`](crate::groups::Group::recover), as an observer whose voters are gone, or

@@ -132,8 +132,13 @@ impl<T: Value> CollectionKind for CellKind<T> {
     }
 
     fn is_overwrite(event: &Self::Event) -> bool {
-        matches!(event, CellEvent::Written { element, before: Some(before) }
-            if element.encoded() != before.encoded())
+        match event {
+            CellEvent::Written { before: None, .. } => false,
+            CellEvent::Written { element, before: Some(before) } => {
+                element.encoded() != before.encoded()
+            }
+            CellEvent::Cleared(_) => true,
+        }
     }
 
     fn event_bytes(event: &CellEvent<T>) -> usize {

@@ -162,8 +162,13 @@ impl<K: Key, V: Value> CollectionKind for MapKind<K, V> {
     }
 
     fn is_overwrite(event: &Self::Event) -> bool {
-        matches!(event, TableEvent::Inserted { entry, before: Some(before), .. }
-            if entry.0.value_bytes() != before.0.value_bytes())
+        match event {
+            TableEvent::Inserted { entry, before: Some(before), .. } => {
+                entry.0.value_bytes() != before.0.value_bytes()
+            }
+            TableEvent::Removed(_) => true,
+            _ => false,
+        }
     }
 
     fn event_bytes(event: &Self::Event) -> usize {

@@ -43,6 +43,8 @@ pub struct ApplyContext {
     group: GroupId,
     network: NetworkId,
     first: Option<Arc<FirstExecution>>,
+    /// The replayed writes that have overwritten a value, until the replica takes them.
+    pub(crate) overwrites: Vec<Overwrite>,
     version: u32,
     is_upgraded: bool,
     is_timer: bool,
@@ -68,6 +70,19 @@ pub(crate) struct FirstExecution {
     pub(crate) zone: Option<&'static ZoneLabel>,
 }
 
+/// A replayed write of a collection that has replaced or removed a value, or has put a removed one back.
+#[derive(Clone, derive_more::Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Overwrite {
+    /// The node that submitted the write.
+    #[debug("{}", caller.fmt_short())]
+    pub caller: PeerId,
+    /// The version that the caller got.
+    pub index: Index,
+    /// The name of the method, such as `users.insert`.
+    pub method: String,
+}
+
 impl ApplyContext {
     pub(crate) fn new(group: GroupId, network: NetworkId) -> Self {
         Self {
@@ -80,6 +95,7 @@ impl ApplyContext {
             group,
             network,
             first: None,
+            overwrites: Vec::new(),
             version: 0,
             is_upgraded: true,
             is_timer: false,

@@ -18,7 +18,7 @@ mod tests;
 use std::sync::Arc;
 
 use bytes::Bytes;
-pub use context::ApplyContext;
+pub use context::{ApplyContext, Overwrite};
 pub(crate) use context::{FirstExecution, unknown_caller};
 pub use encoding::{SnapshotReader, SnapshotWriter, decode_state, digest_state, encode_state};
 pub(crate) use erased::{

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
-    groups::types::index::Index,
+    groups::{replica::machine::Overwrite, types::index::Index},
     id::PeerId,
     schema::{
         self, DecodeError,
@@ -31,6 +31,9 @@ pub(crate) struct ReplayReport {
     pub(crate) same: u64,
     pub(crate) changed: Vec<ChangedCommand>,
     pub(crate) dropped: Vec<DroppedCalls>,
+    /// Only the members that have applied the batch know these.
+    #[serde(skip)]
+    pub(crate) overwrites: Vec<Overwrite>,
     /// The size of the new responses, while the batch is applied.
     #[serde(skip)]
     pub(crate) response_bytes: usize,
@@ -53,6 +56,7 @@ impl ReplayReport {
         self.same = self.same.saturating_add(other.same);
         self.changed.extend_from_slice(&other.changed);
         self.dropped.extend_from_slice(&other.dropped);
+        self.overwrites.extend_from_slice(&other.overwrites);
     }
 
     /// Returns about the memory that the report takes.
@@ -64,6 +68,7 @@ impl ReplayReport {
         size_of::<Self>()
             + size_of_val(&self.changed[..])
             + size_of_val(&self.dropped[..])
+            + size_of_val(&self.overwrites[..])
             + content.sum::<usize>()
     }
 }

@@ -107,6 +107,7 @@ impl Replica {
                     self.status.sessions.adopt(call.session, caller, call.sequence, used);
                 }
                 let response = self.replay_call(batch, &call, commands, caller)?;
+                report.overwrites.append(&mut self.ctx.overwrites);
                 report.same += self.compare(&call, caller, &response, &mut report);
                 Some(response)
             } else {
