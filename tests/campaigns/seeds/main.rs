@@ -20,6 +20,13 @@ fn services_survive_wrong_clocks_slow_disks_and_cuts() {
 }
 
 #[test]
+fn deployment_without_options_keeps_every_result() {
+    mosaik_campaigns::campaign::defaults::run_seeds(1, 4, |seed, outcome| {
+        assert!(outcome.findings.is_empty() && outcome.payments > 0, "seed {seed}: {outcome:?}");
+    });
+}
+
+#[test]
 fn settings_change_among_power_cuts_and_partitions() {
     mosaik_campaigns::campaign::settings::run_seeds(1, 5, |seed, outcome| {
         assert!(outcome.findings.is_empty(), "seed {seed}: {:?}", outcome.findings);

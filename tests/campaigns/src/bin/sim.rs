@@ -17,6 +17,7 @@
 //! `skips-key-order`).
 //! `sim deployment`: all features at once, among operators' procedures and faults. With `--runs 1`, a failing
 //! seed is shrunk to the events that it needs, and `--only 0,3` runs only the events of these numbers.
+//! `sim defaults`: a deployment that sets no option, among restarts with new keys, kills and splits.
 //! `sim converge [NODES ..]`: what it costs so many nodes to know each other.
 //! `sim crowds`: what 1,000 clients and 1,000 readers cost the writers of a map.
 
@@ -34,8 +35,8 @@ use mosaik_campaigns::{
     campaign::{
         Fault, Outcome, Plan,
         clocks::{self, ClockOutcome, ClockPlan},
-        command,
-        deployment::{self, DeploymentPlan},
+        command, defaults,
+        deployment::{self, DeploymentOutcome, DeploymentPlan},
         groups::{self, CampaignKind},
         pipelines,
         rollouts::{RolloutCampaign, RolloutOutcome},
@@ -73,7 +74,7 @@ fn main() -> Result<ExitCode> {
     let plain = arguments.next_if(|it| {
         !of_groups
             && !of_rollouts
-            && ["clocks", "settings", "pipelines", "deployment"].contains(&it.as_str())
+            && ["clocks", "settings", "pipelines", "deployment", "defaults"].contains(&it.as_str())
     });
     let of_pipelines = plain.as_deref() == Some("pipelines");
     let kind = kind.unwrap_or_default();
@@ -107,7 +108,9 @@ fn main() -> Result<ExitCode> {
     match plain.as_deref() {
         Some("clocks") => return Ok(campaign_of_clocks(runs, seed, verbose)),
         Some("deployment") if runs == 1 || only.is_some() => return Ok(one_deployment(seed, only)),
-        Some("deployment") => return Ok(campaign_of_deployments(runs, seed)),
+        Some(kind @ ("deployment" | "defaults")) => {
+            return Ok(campaign_of_deployments(runs, seed, kind == "deployment"));
+        }
         Some("pipelines") => return Ok(campaign_of_pipelines(runs, seed, deliberate)),
         Some(_) => return Ok(campaign_of_settings(runs, seed)),
         None => {}
@@ -387,15 +390,21 @@ fn campaign_of_pipelines(runs: u64, first: u64, deliberate: Option<DeliberateFau
     if (failed == 0) == deliberate.is_none() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn campaign_of_deployments(runs: u64, first: u64) -> ExitCode {
+fn campaign_of_deployments(runs: u64, first: u64, has_options: bool) -> ExitCode {
+    trace();
     let begun = Instant::now();
     let mut payments = 0;
     let mut failed = 0;
-    deployment::run_seeds(first, runs, |seed, outcome| {
+    let count = |seed: u64, outcome: DeploymentOutcome| {
         outcome.findings.iter().for_each(|finding| println!("seed {seed}: {finding}"));
         failed += usize::from(!outcome.findings.is_empty());
         payments += outcome.payments;
-    });
+    };
+    if has_options {
+        deployment::run_seeds(first, runs, count);
+    } else {
+        defaults::run_seeds(first, runs, count);
+    }
 
     println!(
         "{runs} seeds from {first}: {failed} failed; {payments} payments; {:?}",

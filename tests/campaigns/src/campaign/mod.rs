@@ -4,6 +4,7 @@
 //! runs a few of the same as a test.
 
 pub mod clocks;
+pub mod defaults;
 pub mod deployment;
 mod fault;
 pub mod groups;
