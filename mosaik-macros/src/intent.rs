@@ -45,6 +45,12 @@ impl Intent {
         }
     }
 
+    /// The call that gives a builder the default name; nothing for a name that is written out.
+    pub(crate) fn default_name_call(&self, krate: &CratePath) -> Option<TokenStream> {
+        let text = self.text_tokens(krate);
+        matches!(self, Self::Default { .. }).then(|| quote!(.__default_name(#text)))
+    }
+
     /// The id, in const.
     pub(crate) fn id_tokens(&self, krate: &CratePath) -> TokenStream {
         match self {

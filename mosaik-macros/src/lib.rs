@@ -84,8 +84,8 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// The attribute stands twice: on the struct or enum, above its derives, and on one `impl` block,
 /// which may be in another module. The type stays a plain type that unit tests use without a network;
 /// it must be `Clone`, and serde's derives are added where they are missing. The string names the
-/// group's state machine; without one it is `"<package>::<Type>"`. Nodes with the same key and the
-/// same machine are its members.
+/// group's state machine; without one it is `"<package>::<Type>"`, which founds nothing on disk. Nodes
+/// with the same key and the same machine are its members.
 ///
 /// A `pub` or `pub(crate) fn(&mut self, …)` is a **command**: every member calls it, in the same
 /// order. It must do the same everywhere: no clocks, no randomness, no files; and it must not panic.
@@ -150,7 +150,8 @@ pub fn group_state(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// The bare names `Map`, `Vec`, `Set`, `Cell`, `Once` and `PriorityQueue` are mosaik's collections,
 /// whatever is imported; a field of any other type that is serde's and `Clone` is a cell, and
 /// `std::vec::Vec<T>` such a type. The string names the struct; without one it is
-/// `"<package>::<Type>"`. Fields may be added and reordered; see the guide's page on upgrading.
+/// `"<package>::<Type>"`, which founds nothing on disk. Fields may be added and reordered; see the
+/// guide's page on upgrading.
 ///
 /// | Option | Meaning |
 /// |---|---|

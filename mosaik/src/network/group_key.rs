@@ -29,6 +29,11 @@ impl NodeGroupKey {
         let guarded = config.rotated_secrets.map(|_| public_key());
         Self { key: config.group_key.or(of_secret).or(guarded), warned: Once::new() }
     }
+
+    /// Returns the key, without the warning.
+    pub(super) fn get(&self) -> GroupKey {
+        self.key.unwrap_or_else(public_key)
+    }
 }
 
 fn public_key() -> GroupKey {
@@ -44,8 +49,8 @@ impl Network {
     /// 2. the network's [secret](super::NetworkBuilder::secret);
     /// 3. the key `public`, which keeps nobody out. The node warns of that once.
     ///
-    /// A key names its groups, so under another one they begin empty. If you add or change the secret, give
-    /// the previous key as the group key to keep them.
+    /// A key names its groups. If you add or change the secret, give the previous key as the group key to keep
+    /// them. A node founds no group whose name its data directory holds under another key.
     #[must_use]
     pub fn group_key(&self) -> GroupKey {
         self.group_key.key.unwrap_or_else(|| {

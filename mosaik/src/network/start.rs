@@ -25,8 +25,8 @@ use crate::{
     discovery::{self, Discovery, DiscoveryParts, SourceOptions},
     functions::{self, Functions, FunctionsParts},
     groups::{
-        self, DirectoryLock, DiskStore, Encryption, Groups, GroupsParts, NamedSettings, Storage,
-        StorageError,
+        self, DirectoryLock, DiskStore, Encryption, GroupKey, Groups, GroupsParts, NamedSettings,
+        Storage, StorageError,
     },
     id::NetworkId,
     inspect::{AttestationReport, InspectParts, Inspector},
@@ -55,7 +55,8 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
     let (network_id, keyring) = network_id_and_keyring(&config, secret.as_deref())?;
     check_advertised(&config)?;
     let discovery_config = discovery_config(&config, sim.is_some())?;
-    let settings = SubsystemSettings::resolve(&config, sim.is_some()).await?;
+    let group_key = NodeGroupKey::new(&config, secret.as_deref());
+    let settings = SubsystemSettings::resolve(&config, group_key.get(), sim.is_some()).await?;
 
     // Lock the data directory, and read what earlier runs have left in it.
     let encryption = builder.encryption().await?;
@@ -119,7 +120,7 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
     log_start(&local, &name, &ways, is_secret, is_private);
     Ok(Network {
         leave_guard: Arc::new(leave),
-        group_key: Arc::new(NodeGroupKey::new(&node.config, secret.as_deref())),
+        group_key: Arc::new(group_key),
         #[cfg(feature = "tee")]
         tee,
         name,
@@ -195,11 +196,16 @@ struct SubsystemSettings {
     build_id: Arc<str>,
     /// The rotated keys of groups and collections, by their names.
     group_keyrings: BTreeMap<String, Keyring>,
+    group_key: GroupKey,
 }
 
 impl SubsystemSettings {
     /// Builds these settings, and checks those of the transport too.
-    async fn resolve(config: &NetworkConfig, is_simulated: bool) -> Result<Self, Error> {
+    async fn resolve(
+        config: &NetworkConfig,
+        group_key: GroupKey,
+        is_simulated: bool,
+    ) -> Result<Self, Error> {
         let streams = config.streams.clone().build()?;
         let functions = config.functions.clone().build()?;
         let groups = config.groups.clone().build()?;
@@ -211,7 +217,7 @@ impl SubsystemSettings {
             .iter()
             .map(|(name, keys)| (name.clone(), Keyring::new(Some(*keys))))
             .collect();
-        Ok(Self { streams, functions, groups, build_id, group_keyrings })
+        Ok(Self { streams, functions, groups, build_id, group_keyrings, group_key })
     }
 }
 
@@ -490,6 +496,7 @@ impl NodeContext {
             roles: self.config.roles.clone(),
             storage: self.config.storage,
             joins_only: self.config.joins_only,
+            group_key: settings.group_key,
             store,
             encryption: self.encryption.clone(),
             local: self.secret_key.public(),

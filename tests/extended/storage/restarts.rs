@@ -112,7 +112,8 @@ fn dropped_handle_keeps_the_state_and_leave_deletes_it() {
     on_disks(1, async |disks| {
         assert_eq!(count(&disks.member(0).join(), 2).await, 2);
         assert!(execute_with_retry(&disks.member(0).join(), PANIC).await.is_err());
-        assert_eq!(count(&disks.member(0).with_storage(Storage::Memory).join(), 1).await, 1);
+        let in_memory = disks.member(0).with_storage(Storage::Memory).join();
+        within(secs(20), "the refusal", in_memory.when().online().or_ended()).await.unwrap_err();
         let group = disks.member(0).join();
         assert_eq!(count(&group, 1).await, 3);
         group.leave().await.unwrap();

@@ -262,6 +262,7 @@ fn join(model: &Model, generics: &Generics) -> TokenStream {
     let (impl_generics, type_generics, bounds) = generics.split_for_impl();
     let [network, key, initial, builder] = ["network", "key", "initial", "builder"].map(local);
     let settings = settings(model);
+    let default_name = model.intent.default_name_call(&model.krate);
     let is_sharded = model.settings.sharding.is_some();
     let refusal = is_sharded.then(|| quote!(for<'__lazy> Self: #private::groups::SingleGroup,));
 
@@ -270,7 +271,7 @@ fn join(model: &Model, generics: &Generics) -> TokenStream {
         #[allow(dead_code, deprecated, private_interfaces, clippy::all, clippy::pedantic)]
         impl #impl_generics #name #type_generics #bounds {
             fn __mosaik_declare(#builder: #private::groups::GroupBuilder<'_>) -> #private::groups::GroupBuilder<'_> {
-                #builder.__declared() #settings
+                #builder.__declared() #default_name #settings
             }
 
             /// Joins the group of this state, and begins with its default if there is none yet.

@@ -187,6 +187,7 @@ fn config(model: &Model) -> TokenStream {
     let member_timeout = settings.member_timeout.iter();
 
     let name = model.intent.text_tokens(&model.krate);
+    let default_name = model.intent.default_name_call(&model.krate);
     let keep = model.fields.iter().filter_map(|Field { name, ty, keep, .. }| {
         let name = name.unraw().to_string();
         let keep = keep.as_ref()?;
@@ -210,6 +211,7 @@ fn config(model: &Model) -> TokenStream {
             #(.with_readiness(#ready))*
             #(.with_upgrade(#private::groups::Upgrade::#upgrade))*
             .with_name(#name)
+            #default_name
     }
 }
 

@@ -48,6 +48,7 @@ pub struct CollectionConfig {
     /// Each with the name of its field.
     pub(crate) keep: Vec<(&'static str, Keep)>,
     pub(crate) name: Option<Arc<str>>,
+    pub(super) default_name: Option<&'static str>,
     pub(crate) zone: Option<ZoneRef>,
     pub(crate) holds_readiness: bool,
     pub(crate) upgrade: Option<Upgrade>,
@@ -73,6 +74,7 @@ impl Default for CollectionConfig {
             member_timeout: Duration::from_secs(10),
             keep: Vec::new(),
             name: None,
+            default_name: None,
             zone: None,
             holds_readiness: true,
             upgrade: None,
@@ -253,6 +255,13 @@ impl CollectionConfig {
     /// [`unique_id!`](crate::unique_id). A name that contains the id's 64 digits is not used.
     pub fn with_name(mut self, name: impl Into<Arc<str>>) -> Self {
         self.name = Some(name.into());
+        self
+    }
+
+    /// Marks a replicated struct as one whose attribute has no name, and so has this one.
+    #[doc(hidden)]
+    pub const fn __default_name(mut self, name: &'static str) -> Self {
+        self.default_name = Some(name);
         self
     }
 

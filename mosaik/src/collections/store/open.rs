@@ -182,6 +182,7 @@ impl StoreSpec<'_> {
             upgrade: config.upgrade.unwrap_or(groups.config().upgrade),
             holds_readiness: config.holds_readiness,
             title: self.title(config),
+            default_name: config.default_name,
             profile: GroupProfile {
                 kind: if self.kind == "replicated" { "struct" } else { self.kind }.into(),
                 operator_key: GroupKey::new(self.id),

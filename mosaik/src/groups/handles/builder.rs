@@ -209,6 +209,13 @@ impl<'g> GroupBuilder<'g> {
         self
     }
 
+    /// Marks the type as one whose attribute has no name, and so has this one.
+    #[doc(hidden)]
+    pub const fn __default_name(mut self, name: &'static str) -> Self {
+        self.options.default_name = Some(name);
+        self
+    }
+
     /// Chooses one group of a family.
     pub(crate) fn instance(mut self, instance: GroupInstance) -> Self {
         self.options.instance = Some(instance);
@@ -335,6 +342,7 @@ impl<'g> GroupBuilder<'g> {
                 of_type,
                 voters: "voters",
             },
+            default_name: options.default_name,
             profile: GroupProfile {
                 kind: "group".into(),
                 operators,

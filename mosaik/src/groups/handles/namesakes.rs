@@ -4,20 +4,24 @@ use std::{sync::Arc, time::Duration};
 
 use tokio::time::sleep;
 
-use crate::{
-    groups::{Access, GroupCaller, GroupConfig, MemberState, Storage, storage::DiskStore},
-    id::GroupId,
+use crate::groups::{
+    Access, GroupCaller, MemberState, Storage, storage::DiskStore, worker::closed_namesake,
 };
 
 /// The time in which a program that uses one name with several keys opens the others.
 const OPENING: Duration = Duration::from_secs(1);
 
 /// Returns the task that looks for a namesake of a new member, and stores the member's own name and types.
-pub(crate) fn watch(core: Arc<MemberState>, store: DiskStore) -> impl Future<Output = ()> {
+/// A member that `has_node_key` founds nothing beside a namesake, and needs no warning.
+pub(crate) fn watch(
+    core: Arc<MemberState>,
+    store: DiskStore,
+    has_node_key: bool,
+) -> impl Future<Output = ()> {
     let is_stored = store.read(&core.config().id, |member| member.last_index()).flatten().is_some();
     async move {
         tokio::join!(store_name(&core, &store), async {
-            if !is_stored {
+            if !is_stored && !has_node_key {
                 sleep(OPENING).await;
                 warn_of_namesake(&core, &store);
             }
@@ -47,9 +51,7 @@ async fn store_name(core: &MemberState, store: &DiskStore) {
 
 fn warn_of_namesake(core: &GroupCaller, store: &DiskStore) {
     let config = core.config();
-    let me = core.discovery().me();
-    let mut closed = store.groups().into_iter().filter(|group| !me.groups().contains(group));
-    if let Some(stored) = closed.find(|group| is_namesake(config, store, group)) {
+    if let Some(stored) = closed_namesake(core, store) {
         tracing::warn!(
             group = %config.id.fmt_short(),
             "{} starts empty, while the data directory holds one of that name under another key \
@@ -57,18 +59,5 @@ fn warn_of_namesake(core: &GroupCaller, store: &DiskStore) {
             config.title.name,
             stored.fmt_short(),
         );
-    }
-}
-
-fn is_namesake(config: &GroupConfig, store: &DiskStore, group: &GroupId) -> bool {
-    // A title is a kind, a space and a name.
-    let name = |title: &str| title.split_once(' ').map(|(_, name)| name.to_owned());
-    match store.name_of(group) {
-        Some(title) => name(&title) == name(&config.title.name),
-        // Older releases stored no names. The types of a collection say little about it.
-        None => {
-            !config.is_collection()
-                && store.read(group, |member| member.machine) == Some(config.format())
-        }
     }
 }

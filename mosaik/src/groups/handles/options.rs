@@ -24,6 +24,7 @@ pub(super) struct GroupOptions {
     pub(super) joins_only: bool,
     /// True if the type has only instances.
     pub(super) is_family: bool,
+    pub(super) default_name: Option<&'static str>,
     pub(super) instance: Option<GroupInstance>,
     pub(super) snapshot_every: Option<u64>,
     pub(super) validators: Vec<Arc<dyn TicketValidator>>,
@@ -62,6 +63,7 @@ impl GroupOptions {
         self.on_rivals = self.on_rivals.or(declared.on_rivals);
         self.storage = self.storage.or(declared.storage);
         self.max_voters = self.max_voters.or(declared.max_voters);
+        self.default_name = declared.default_name;
         self.consensus = self.consensus.take().or(declared.consensus);
         self.snapshot_every = self.snapshot_every.or(declared.snapshot_every);
         self.holds_readiness = self.holds_readiness.or(declared.holds_readiness);

@@ -85,6 +85,8 @@ pub(crate) struct GroupsParts {
     /// The storage of groups that name none.
     pub(crate) storage: Storage,
     pub(crate) joins_only: bool,
+    /// The key of groups that name none.
+    pub(crate) group_key: GroupKey,
     /// `None` without a data directory.
     pub(crate) store: Option<DiskStore>,
     pub(crate) encryption: Encryption,
@@ -362,6 +364,10 @@ impl Registry {
         self.node.store.as_ref().filter(|store| last(store).is_some())
     }
 
+    fn has_node_key(&self, config: &GroupConfig) -> bool {
+        config.profile.operator_key == self.node.group_key
+    }
+
     fn check_storage(&self, config: &GroupConfig) -> Result<(), StorageError> {
         let stored = self.store_with_log(&config.id);
         // An observer never votes, so it may keep its copy in memory.
@@ -376,15 +382,7 @@ impl Registry {
                 Err(StorageError::NoDataDir)
             }
             (Storage::Disk, Some(store)) => worker::stored_format(config, store).map(drop),
-            (Storage::Memory, Some(_)) => {
-                tracing::warn!(
-                    "{} is opened in memory, without the state that the data directory holds \
-                    for it; open it on disk (--storage disk) to use that state",
-                    config.title.name
-                );
-                Ok(())
-            }
-            (_, None) => Ok(()),
+            (Storage::Memory, _) | (_, None) => Ok(()),
         }
     }
 
@@ -448,6 +446,7 @@ impl Registry {
             replica_factory: core.replica_factory.get_or_init(|| replica_factory).clone(),
             store: if is_on_disk { self.node.store.clone() } else { None },
             node_store: self.node.store.clone(),
+            has_node_key: self.has_node_key(core.config()),
             operations,
             bonds: self.bonds.clone(),
             discovery: self.node.discovery.clone(),
@@ -466,7 +465,9 @@ impl Registry {
     /// Starts the services that do not depend on the type of a member's state machine.
     fn start_member_services(&self, core: &Arc<MemberState>) -> Arc<ClientAccess> {
         if let Some(store) = &self.node.store {
-            core.tasks().spawn("groups.namesakes", namesakes::watch(core.clone(), store.clone()));
+            let has_node_key = self.has_node_key(core.config());
+            let namesakes = namesakes::watch(core.clone(), store.clone(), has_node_key);
+            core.tasks().spawn("groups.namesakes", namesakes);
             core.tasks().spawn("groups.scrub", scrub::follow(core.clone(), store.clone()));
         }
         self.node.named.await_restore(core, &self.node.readiness);

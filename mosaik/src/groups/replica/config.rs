@@ -64,6 +64,8 @@ pub struct GroupConfig {
     /// False if the group is no part of the node's readiness.
     pub(crate) holds_readiness: bool,
     pub(crate) title: Title,
+    /// The name, if a macro has derived it from those of the package and the type.
+    pub(crate) default_name: Option<&'static str>,
     pub(crate) profile: GroupProfile,
     /// The trust zone of all members.
     pub(crate) zone: Option<&'static ZoneLabel>,

@@ -127,6 +127,11 @@ impl DiskStore {
         self.members.lock().0.get(group).map(|slot| read(&slot.member))
     }
 
+    /// Returns the groups that have a member on disk, whose log may be empty.
+    pub(super) fn members(&self) -> Vec<GroupId> {
+        self.members.lock().0.keys().copied().collect()
+    }
+
     /// Returns the groups that have a log on disk.
     pub(crate) fn groups(&self) -> Vec<GroupId> {
         let members = self.members.lock();

@@ -275,7 +275,7 @@ impl Availability<'_> {
         let view = OutsiderView {
             awaits_leader: self.active.is_some_and(|active| active.view().term.is_zero()),
             is_observer: self.cx.core.is_observer(),
-            joins_only: self.cx.config().joins_only,
+            joins_only: self.cx.config().joins_only || formation.is_barred(),
             strict: spec::strict(self.cx.config()),
             founding_quorum: formation.founding_quorum(),
         };

@@ -63,6 +63,9 @@ impl Worker {
         }
         self.formation.set_veto(veto);
 
+        let is_renewed = matches!(input, Input::Renewed(_));
+        self.update_founding_bar(self.formation.incarnation().is_some() && !is_renewed);
+
         self.formation.set_rival_types(upgrades::rival_types(&self.cx, &self.peers));
 
         if !matches!(input, Input::Raft(_))
@@ -71,6 +74,11 @@ impl Worker {
             self.step(Input::Raft(active.formation_view())).await;
         }
         self.step(input).await;
+    }
+
+    fn update_founding_bar(&mut self, is_in_incarnation: bool) {
+        self.founding_bar.update(&self.cx, is_in_incarnation || self.handover.is_retaining());
+        self.formation.set_barred(self.founding_bar.reason().is_some());
     }
 
     async fn step(&mut self, input: Input) {
@@ -155,6 +163,10 @@ impl Worker {
             };
 
             if let Some(input) = input {
+                // A member that has left its incarnation may found with the next input.
+                if matches!(input, Input::Renewed(_)) {
+                    self.update_founding_bar(false);
+                }
                 effects.extend(self.formation.on(input, Instant::now()));
             }
         }

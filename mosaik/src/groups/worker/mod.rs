@@ -23,6 +23,7 @@ mod departure;
 mod effects;
 mod events;
 mod evictions;
+mod founding_bar;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod handover;
@@ -68,6 +69,7 @@ use self::{
     departure::MemberDeparture,
     events::OwnRecordWatch,
     evictions::Evictions,
+    founding_bar::FoundingBar,
     handover::{HandoverResult, HandoverState},
     incarnation::ActiveIncarnation,
     missed_rotation::MissedRotation,
@@ -105,6 +107,7 @@ use crate::{
 };
 
 pub(crate) use self::{
+    founding_bar::closed_namesake,
     persistence::stored_format,
     spec::{agreement, autopilot as autopilot_settings},
     supervisor::{
@@ -130,6 +133,7 @@ struct Worker {
     dead_peers: DeadPeerTracker,
     missing_voter: MissingVoterSearch,
     startup: StartupWait,
+    founding_bar: FoundingBar,
     missed_rotation: MissedRotation,
     changes: MembershipChanges,
     evictions: Evictions,
@@ -150,7 +154,7 @@ enum WorkerExit {
     Left,
     /// The member must start again from its disk.
     Failed(StorageError),
-    /// The program does not hold the format of the log, for this reason.
+    /// The program does not hold the format of the log, or may not found the group, for this reason.
     Refused(String),
 }
 
@@ -210,6 +214,7 @@ impl Worker {
             dead_peers: DeadPeerTracker::default(),
             missing_voter: MissingVoterSearch::default(),
             startup: StartupWait::default(),
+            founding_bar: FoundingBar::new(parts),
             missed_rotation: MissedRotation::new(parts.node_store.clone()),
             evictions: Evictions::default(),
             notes: NotesKeeper::default(),
@@ -362,7 +367,10 @@ impl Worker {
                 // It keeps others from founding until it has given its voters up.
                 self.update_dead_peers().await;
             }
-            if self.startup.is_waiting() || self.missed_rotation.unreadable_reason().is_some() {
+            if self.startup.is_waiting()
+                || self.founding_bar.reason().is_some()
+                || self.missed_rotation.unreadable_reason().is_some()
+            {
                 self.drive(Input::Tick).await;
             }
 
@@ -536,6 +544,10 @@ impl Worker {
             ));
         }
 
+        if let Some(reason) = self.report_founding_bar() {
+            return Some(reason);
+        }
+
         let founds = self.raft.active().is_none() && !self.cx.core.is_observer();
         let outage = self
             .availability()
@@ -555,6 +567,25 @@ impl Worker {
 
         let has_leader = self.peers.statuses().values().any(|status| status.leading);
         if has_leader { warning } else { self.startup.reason(&self.cx).or(warning) }
+    }
+
+    /// Returns the reason why this node does not found the group. Ends a new member that finds none to join.
+    fn report_founding_bar(&mut self) -> Option<String> {
+        let reason = self.founding_bar.reason()?.to_owned();
+        let outage = self.availability().outage(&self.formation);
+        if self.founding_bar.gives_up(&self.cx, outage) && !self.sessions.has_begun() {
+            self.exit = Some(WorkerExit::Refused(format!("it is not founded, since {reason}")));
+        }
+
+        self.ticks.within(TICK);
+        if outage.is_some_and(|outage| outage != Outage::NothingToJoin) {
+            return None;
+        }
+        self.outages.clear();
+        Some(format!(
+            "{} has no member to join, and is not founded, since {reason}",
+            self.cx.name()
+        ))
     }
 
     /// Returns true if the missing founders are known, and may only be queued: the handshakes of a node

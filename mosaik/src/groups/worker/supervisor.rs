@@ -59,6 +59,8 @@ pub(crate) struct WorkerParts {
     pub(crate) store: Option<DiskStore>,
     /// `None` for a node without a data directory.
     pub(crate) node_store: Option<DiskStore>,
+    /// True if the group's key is the node's, which a setting can change.
+    pub(crate) has_node_key: bool,
     /// Cancelled to stop the member gracefully.
     pub(crate) leave: CancellationToken,
     pub(crate) succession: WorkerSuccession,
@@ -107,7 +109,7 @@ pub(crate) async fn run<F: Future<Output = Result<(), FailureCause>>>(
             error
         }
         Some(Ok(Err(error))) => {
-            tracing::error!(%group, %error, "this program cannot follow the group, and {name} ends on this node");
+            tracing::error!(%group, %error, "this program cannot found or follow the group, and {name} ends on this node");
             error
         }
         Some(Err(panic)) => {

@@ -30,6 +30,8 @@ pub(crate) struct Config {
     pub(crate) has_lost_log: bool,
     /// See [`Self::never_founds`].
     pub(crate) joins_only: bool,
+    /// True while this node's data directory keeps it from founding, even for a restore.
+    pub(crate) is_barred: bool,
     /// True if this node only joins once it has seen the group open.
     pub(crate) founds_once: bool,
     /// True if this node was started for a restore, and has seen no state yet.
@@ -72,6 +74,7 @@ impl Config {
             is_on_disk: false,
             has_lost_log: false,
             joins_only: false,
+            is_barred: false,
             founds_once: false,
             awaits_restore: false,
             timing: Timing::default(),
@@ -95,7 +98,7 @@ impl Config {
 
     /// A restore needs a new group, also on a node that otherwise only joins.
     pub(super) const fn never_founds(&self) -> bool {
-        self.joins_only && (self.founds_once || !self.awaits_restore)
+        self.is_barred || self.joins_only && (self.founds_once || !self.awaits_restore)
     }
 }
 

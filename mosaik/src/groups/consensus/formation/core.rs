@@ -179,6 +179,14 @@ impl Formation {
         self.veto = veto;
     }
 
+    pub(crate) fn set_barred(&mut self, is_barred: bool) {
+        self.config.is_barred = is_barred;
+    }
+
+    pub(crate) fn is_barred(&self) -> bool {
+        self.config.is_barred
+    }
+
     pub(crate) fn set_reluctant(&mut self, is_reluctant: bool) {
         self.config.reluctant = is_reluctant;
     }
