@@ -171,7 +171,7 @@ const fn of_refusal(refusal: RequestRefusal) -> Class {
     use RequestRefusal::*;
     match refusal {
         TooLarge => TOO_LARGE,
-        Frozen => UNAVAILABLE,
+        Frozen | FoundedAnew => UNAVAILABLE,
         // The missing ticket is this node's, so 403 would blame the wrong party.
         NotAllowed | Malformed | ForeignCaller | Unreadable => DEFECT,
     }

@@ -145,6 +145,9 @@ fn new_hosts_found_no_empty_copy_while_the_old_are_down() {
             served += u32::from(outcome.is_ok());
         }
         assert!(served < SHARDS);
+        // The client would refuse an empty copy.
+        let led: usize = cluster.reports().iter().map(|host| host.led.len()).sum();
+        assert_eq!(led, served as usize, "an empty copy is led");
 
         for node in 1..=3 {
             cluster.restart(node).await;
@@ -155,7 +158,7 @@ fn new_hosts_found_no_empty_copy_while_the_old_are_down() {
 }
 
 #[test]
-#[should_panic = "Ok(0)"]
+#[should_panic = "an empty copy is led"]
 fn second_founding_of_a_shard_is_found() {
     let _fault = DeliberateFault::FoundsAgain.begin();
     new_hosts_found_no_empty_copy_while_the_old_are_down();

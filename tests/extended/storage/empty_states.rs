@@ -3,10 +3,12 @@
 use mosaik::{
     Network,
     collections::Map,
-    groups::{GroupFailure, GroupKey, Storage},
-    testing::{Faults, reconfigure},
+    futures::future::join_all,
+    groups::{CommandError, Connect, GroupFailure, GroupKey, Observe, RequestRefusal, Storage},
+    testing::reconfigure,
 };
 use mosaik_tests::{eventually, secs, within};
+use tokio::time::sleep;
 
 use super::key;
 
@@ -137,4 +139,157 @@ async fn default_name_founds_nothing_on_disk_but_joins_and_resumes(mut nodes: [N
     let resumed = nodes[0].join::<Unnamed>();
     within(secs(60), "the stored member", resumed.when().online().or_ended()).await.unwrap();
     assert_eq!(resumed.add().await.unwrap(), 2);
+}
+
+#[mosaik::group_state("storage.invoices", quorum = 3)]
+#[derive(Clone, Default)]
+struct Invoices(u64);
+
+#[mosaik::group_state]
+impl Invoices {
+    pub fn issue(&mut self) -> u64 {
+        self.0 += 1;
+        self.0
+    }
+
+    pub fn last(&self) -> u64 {
+        self.0
+    }
+}
+
+async fn invoices(nodes: &[Network]) -> Vec<InvoicesHandle> {
+    let members = Vec::from_iter(nodes.iter().map(|node| Invoices::join(node, key())));
+    let online = members.iter().map(|member| member.when().online());
+    within(secs(120), "the members", join_all(online)).await;
+    members
+}
+
+async fn ready(node: &Network) {
+    eventually(secs(60), "readiness", || node.readiness().is_ready()).await;
+}
+
+#[mosaik::network_test(sim, disk, seed = 1, seeds = 2, timeout = "1h")]
+async fn client_refuses_an_empty_copy_until_the_members_return(mut nodes: [Network; 7]) {
+    let _old = invoices(&nodes[..3]).await;
+    let client = Invoices::client(&nodes[6], key());
+    assert_eq!([client.issue().await.unwrap(), client.last().await.unwrap()], [1, 1]);
+    ready(&nodes[6]).await;
+
+    (0..3).for_each(|node| nodes.crash(node));
+    sleep(secs(600)).await;
+    let _new = invoices(&nodes[3..6]).await;
+    client.issue().await.unwrap_err();
+    unready_for(&nodes[6], "was founded anew").await;
+    let refusal = client.issue().await.unwrap_err();
+    assert!(matches!(refusal, CommandError::Refused(_, RequestRefusal::FoundedAnew)), "{refusal}");
+    assert!(client.last().await.unwrap_err().to_string().contains("was founded anew"));
+
+    for node in 0..3 {
+        nodes.restart(node).await;
+    }
+    let _old = invoices(&nodes[..3]).await;
+    ready(&nodes[6]).await;
+    assert_eq!(client.issue().await.unwrap(), 2);
+}
+
+#[mosaik::network_test(sim, disk, seed = 1, seeds = 2, timeout = "1h")]
+async fn reader_keeps_its_copy_beside_an_empty_one_and_all_follow_a_restore(nodes: [Network; 7]) {
+    let old = invoices(&nodes[..3]).await;
+    let (reader, client) = (Invoices::reader(&nodes[6], key()), Invoices::client(&nodes[6], key()));
+    old[0].issue().await.unwrap();
+    ready(&nodes[6]).await;
+    assert_eq!([reader.last().await.unwrap(), client.last().await.unwrap()], [1, 1]);
+    let mut backup = Vec::new();
+    old[0].backup(&mut backup).await.unwrap();
+
+    (0..3).for_each(|node| nodes.crash(node));
+    sleep(secs(600)).await;
+    // A reader that they reach would keep them from founding.
+    nodes.partition(&[&[3, 4, 5], &[6]]);
+    let new = invoices(&nodes[3..6]).await;
+    nodes.heal();
+    unready_for(&nodes[6], "was founded anew").await;
+    sleep(secs(60)).await;
+    assert_eq!(reader.read(|invoices| invoices.0).unwrap(), 1);
+
+    new[0].restore(&backup[..]).await.unwrap();
+    ready(&nodes[6]).await;
+    assert_eq!([client.issue().await.unwrap(), reader.last().await.unwrap()], [2, 2]);
+}
+
+#[mosaik::network_test(sim, disk, seed = 1, seeds = 2, timeout = "1h")]
+#[ignore = "long"]
+async fn reader_that_tails_keeps_its_copy_beside_an_empty_one(nodes: [Network; 19]) {
+    let writer = Map::<u8, u8>::new(&nodes[0], "rates");
+    within(secs(30), "the writer", writer.when().online()).await;
+    writer.insert(1, 1).await.unwrap();
+    let _observers =
+        Vec::from_iter(nodes[1..17].iter().map(|node| Map::<u8, u8>::reader(node, "rates")));
+    sleep(secs(30)).await;
+    let reader = Map::<u8, u8>::reader(&nodes[17], "rates");
+    within(secs(60), "the reader", reader.when().online()).await;
+    assert_eq!(reader.get(&1), Some(1));
+
+    (0..17).for_each(|node| nodes.crash(node));
+    let _empty = Map::<u8, u8>::new(&nodes[18], "rates");
+    sleep(secs(600)).await;
+    unready_for(&nodes[17], "was founded anew").await;
+    assert_eq!(reader.get(&1), Some(1));
+}
+
+#[mosaik::network_test(sim, disk, seed = 1, seeds = 3, timeout = "1h")]
+async fn clients_and_readers_of_both_sides_follow_a_merge(nodes: [Network; 6]) {
+    nodes.partition(&[&[0, 1, 2], &[3, 4, 5]]);
+    sleep(secs(600)).await;
+    let mut sides = Vec::new();
+    for (side, number) in nodes.chunks(3).zip(0..) {
+        let writer = Map::<u8, u8>::new(&side[0], "rates");
+        let reader = Map::<u8, u8>::reader(&side[1], "rates");
+        let client = Map::<u8, u8>::client(&side[2], "rates");
+        within(secs(60), "the reader", reader.when().online()).await;
+        within(secs(60), "the client", client.online()).await;
+        client.insert(number, number).await.unwrap();
+        sides.push((writer, reader, client));
+    }
+
+    nodes.heal();
+    for node in &nodes[1..] {
+        node.discovery().dial(nodes[0].local().addr()).await;
+    }
+    for (_, reader, _) in &sides {
+        eventually(secs(120), "the merge", || reader.len() == 2).await;
+    }
+    for (_, _, client) in &sides {
+        client.insert(2, 2).await.unwrap();
+    }
+}
+
+#[mosaik::network_test(sim, disk, seed = 1, timeout = "1h")]
+async fn reads_of_a_collection_client_name_the_new_founding(nodes: [Network; 3]) {
+    let _writer = Map::<u8, u8>::new(&nodes[0], "rates");
+    let client = Map::<u8, u8>::client(&nodes[2], "rates");
+    within(secs(60), "the client", client.online()).await;
+    client.insert(1, 1).await.unwrap();
+
+    nodes.crash(0);
+    sleep(secs(600)).await;
+    let empty = Map::<u8, u8>::new(&nodes[1], "rates");
+    within(secs(120), "the empty map", empty.when().online()).await;
+    client.get(&1).await.unwrap_err();
+    sleep(secs(20)).await;
+    let refusal = client.get(&1).await.unwrap_err().to_string();
+    assert!(refusal.contains("was founded anew"), "{refusal}");
+}
+
+#[mosaik::network_test(sim, disk, seed = 1, timeout = "1h")]
+async fn writer_that_a_reader_keeps_from_founding_says_so(mut nodes: [Network; 3]) {
+    let _writer = Map::<u8, u8>::new(&nodes[0], "rates");
+    let reader = Map::<u8, u8>::reader(&nodes[2], "rates");
+    within(secs(60), "the reader", reader.when().online()).await;
+
+    nodes.crash(0);
+    sleep(secs(600)).await;
+    nodes.restart(1).await;
+    let _empty = Map::<u8, u8>::new(&nodes[1], "rates");
+    unready_for(&nodes[1], "while a reader has its state").await;
 }

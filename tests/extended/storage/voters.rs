@@ -109,7 +109,16 @@ fn last_writer_leaves_although_a_reader_stays() {
         within(secs(20), "the reader", reader.when().reaches(writer.insert(7).await.unwrap()))
             .await;
         writer.leave().await.unwrap();
-        assert!(online(&disks.nodes[0], "set").await.is_empty());
+
+        // The reader has seen the set on disk, and does not make way for an empty one.
+        let (log, next) = (NodeLog::listen(), Set::<u8>::writer(&disks.nodes[0], "set"));
+        sleep(secs(60)).await;
+        assert!(reader.contains(&7) && log.count("restart the nodes that only read it") > 0);
+        disks.crash(1).await;
+        disks.nodes.restart(1).await;
+        let reader = Set::<u8>::reader(&disks.nodes[1], "set");
+        within(secs(60), "the reader", reader.when().online()).await;
+        assert!(next.is_empty() && reader.is_empty());
     });
 }
 

@@ -1,6 +1,6 @@
 //! The messages that the workers of a group exchange over bonds.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -11,13 +11,14 @@ use crate::{
         MemberState,
         consensus::formation::{self, FormationStatus},
         member::{
+            founding::SeenFounding,
             membership::MembershipNotes,
             results::{CheckpointId, ReplicaDigest, ResultsClaim, ResultsState},
         },
         replica::format::FormatClaim,
         storage::{DiskMark, StartHistory},
         types::{
-            config::Quorum,
+            config::{Quorum, Storage},
             ids::{IncarnationId, MemberId},
             index::Index,
         },
@@ -43,6 +44,12 @@ pub(crate) struct StatusWithFormats {
     pub(crate) is_restored: bool,
     #[serde(deserialize_with = "schema::or_default")]
     pub(crate) joins_only: bool,
+    /// `None` from an older release.
+    #[serde(deserialize_with = "schema::or_default")]
+    pub(crate) storage: Option<Storage>,
+    /// The foundings whose logs this member has handed over.
+    #[serde(deserialize_with = "schema::or_default")]
+    pub(crate) merged: Vec<IncarnationId>,
 }
 
 pub(crate) fn encode_status(core: &MemberState, formation: FormationStatus) -> Bytes {
@@ -53,6 +60,8 @@ pub(crate) fn encode_status(core: &MemberState, formation: FormationStatus) -> B
         formats: Some(core.formats().claim()),
         results: Some(core.results().read(ResultsState::claim)),
         quorum: Some(core.config().quorum.on_wire()),
+        storage: Some(core.config().storage),
+        merged: core.service::<Arc<SeenFounding>>().merged(),
     })
 }
 

@@ -236,9 +236,7 @@ impl<M: StateMachine> Client<M> {
             match outcome {
                 Some(Ok(result)) => Ok(result),
                 Some(Err(ReadError::Encoding(error))) => Err(QueryError::Encoding(query, error)),
-                Some(Err(ReadError::Unanswerable(why))) => {
-                    Err(QueryError::Unanswerable(query, why))
-                }
+                Some(Err(error)) => Err(QueryError::Unanswerable(query, error.to_string())),
                 None if core.tasks().token().is_cancelled() => Err(QueryError::GroupTerminated),
                 None => Err(match connection.health.misfit() {
                     Some(why) => QueryError::Unanswerable(query, why),

@@ -71,13 +71,18 @@ impl Outage {
         };
 
         match self {
+            Self::QuorumLost { left: 0, voters, .. } if is_on_disk => format!(
+                "{name}: none of its {voters} {noun} can be reached; start them with their data \
+                 directories, or restore a backup with --await-restore. To begin anew without the data, \
+                 restart the nodes that only read it"
+            ),
             Self::QuorumLost { left, voters, needed } if is_on_disk => format!(
                 "{name}: {left} of its {voters} {noun} can be reached, {needed} are needed; start \
                  the others with their data directories. {remedy}"
             ),
             Self::QuorumLost { left: 0, voters, .. } if !strict => format!(
-                "{name}: none of its {voters} {noun} can be reached; it restarts without its data \
-                 when a node opens it as one of its {noun}; \
+                "{name}: none of its {voters} {noun} can be reached; unless it is on disk, it restarts \
+                 without its data when a node opens it as one of its {noun}; \
                  to keep the data, reconnect them instead"
             ),
             Self::QuorumLost { left, voters, needed } => format!(

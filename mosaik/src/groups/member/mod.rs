@@ -5,6 +5,7 @@ pub(crate) mod calls;
 pub(crate) mod committed;
 pub(crate) mod condition;
 pub(crate) mod content;
+pub(crate) mod founding;
 pub(crate) mod membership;
 pub(crate) mod meter;
 pub(crate) mod monitors;

@@ -3,8 +3,8 @@
 use tokio::time::Instant;
 
 use super::{
-    context::WorkerContext, incarnation::ActiveIncarnation, missed_rotation::MissedRotation,
-    other_keys::KeyConflict, peers::KnownPeers, spec,
+    context::WorkerContext, foundings::PeerFoundings, incarnation::ActiveIncarnation,
+    missed_rotation::MissedRotation, other_keys::KeyConflict, peers::KnownPeers, spec,
 };
 use crate::{
     groups::{
@@ -33,6 +33,7 @@ pub(super) struct Availability<'a> {
     pub(super) cx: &'a WorkerContext,
     pub(super) active: Option<&'a ActiveIncarnation>,
     pub(super) peers: &'a KnownPeers,
+    pub(super) foundings: &'a PeerFoundings,
     pub(super) missed_rotation: &'a MissedRotation,
     pub(super) has_log_on_disk: bool,
     /// True while too few voters have valid tickets.
@@ -47,6 +48,9 @@ impl Availability<'_> {
     /// Publishes the state that the application sees, and emits events for its changes.
     pub(super) fn publish_status(&self) {
         let now = self.active.map_or_else(LeaderStatus::default, |active| self.status(active));
+        if let Some(active) = self.active.filter(|_| now.presence != Presence::Offline) {
+            self.foundings.record(active);
+        }
         self.cx.writer.set_leader_status(now);
     }
 
@@ -245,8 +249,20 @@ impl Availability<'_> {
                     "{name} is led by this node, but its voters have not responded in time; check the load and the links of all"
                 )
             }
+            None if self.meets_only_readers() => format!(
+                "{name} is not founded anew while a reader has its state; start its members with \
+                 their data directories, or restart the readers to begin empty"
+            ),
             None => format!("{name} has no leader yet"),
         })
+    }
+
+    /// Returns true if this node is new to the group, and all that are inside it are observers.
+    fn meets_only_readers(&self) -> bool {
+        let statuses = self.peers.statuses().values();
+        let mut inside = statuses.filter(|status| status.inside().is_some()).peekable();
+        let is_new = !self.was_member && !self.cx.core.is_observer();
+        is_new && inside.peek().is_some() && inside.all(|status| status.observer)
     }
 
     /// Returns true if half of the writers have left for a later key. This one may have a quorum without them.

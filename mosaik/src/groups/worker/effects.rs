@@ -61,7 +61,9 @@ impl Worker {
             // That wait can end without an event.
             self.ticks.within(TICK);
         }
+        veto.keeps_copy = self.foundings.keeps_copy(&self.cx);
         self.formation.set_veto(veto);
+        self.formation.set_refused(self.foundings.refused(&self.cx, &self.peers));
 
         let is_renewed = matches!(input, Input::Renewed(_));
         self.update_founding_bar(self.formation.incarnation().is_some() && !is_renewed);
@@ -236,6 +238,8 @@ impl Worker {
             self.cx.core.emit(GroupEvent::Left { reason });
         }
 
+        self.foundings.on_entering(&self.cx, &self.peers, incarnation);
+
         let started = async {
             let me = self.formation.me();
             let is_retained = self.handover.is_retaining();
@@ -362,6 +366,9 @@ impl Worker {
         if let Some(active) = self.raft.active() {
             self.upgrades.on_left(active);
             self.notes.on_left(active);
+            if retain != LogRetention::Nothing {
+                self.foundings.on_log_retained(active);
+            }
         }
         self.stop_node().await;
 

@@ -126,8 +126,16 @@ impl Worker {
     /// Returns a peer's status, unless it is malformed or names a format that only another handshake
     /// can bring.
     fn record_status(&mut self, peer: PeerId, status: &[u8]) -> Option<FormationStatus> {
-        let StatusWithFormats { mut formation, formats, results, quorum, is_restored, joins_only } =
-            decode(status)?;
+        let StatusWithFormats {
+            mut formation,
+            formats,
+            results,
+            quorum,
+            is_restored,
+            joins_only,
+            storage,
+            merged,
+        } = decode(status)?;
         (formation.is_restored, formation.joins_only) = (is_restored, joins_only);
         let (formats, results) = formats.zip(results)?;
 
@@ -144,6 +152,7 @@ impl Worker {
             formation.founding_quorum = FoundingQuorum::Promised;
         }
 
+        self.foundings.on_status(peer, &formation, storage, &merged);
         self.peers.on_quorum(peer, has_other_quorum);
         self.peers.on_claims(peer, formats, results);
         self.peers.on_status(peer, formation.clone());
@@ -161,6 +170,7 @@ impl Worker {
         // The peer may be bonded as another member already.
         if self.cx.bonds.get(&peer).is_none() {
             self.peers.on_unbonded(&peer);
+            self.foundings.on_unbonded(&peer);
             self.drive(Input::Unbonded(peer)).await;
         }
     }

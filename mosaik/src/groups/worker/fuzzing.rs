@@ -88,6 +88,8 @@ pub(crate) fn decoders() -> Vec<Decoder> {
                 formats: None,
                 is_restored: true,
                 joins_only: true,
+                storage: Some(crate::groups::Storage::Disk),
+                merged: vec![incarnation],
                 results: Some(ResultsClaim::default()),
             }),
         );

@@ -24,6 +24,7 @@ mod effects;
 mod events;
 mod evictions;
 mod founding_bar;
+mod foundings;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod handover;
@@ -70,6 +71,7 @@ use self::{
     events::OwnRecordWatch,
     evictions::Evictions,
     founding_bar::FoundingBar,
+    foundings::PeerFoundings,
     handover::{HandoverResult, HandoverState},
     incarnation::ActiveIncarnation,
     missed_rotation::MissedRotation,
@@ -93,7 +95,7 @@ use super::{
         formation::{DiscardReason, Formation, Input},
         pacing::PACED_GROUPS,
     },
-    health::{outage::Outage, reporter::OutageReporter},
+    health::{outage::Outage, reporter::OutageReporter, status::Unready},
     member::state::OperationRequest,
     replica::state::ReplicaFactory,
     types::{
@@ -134,6 +136,7 @@ struct Worker {
     missing_voter: MissingVoterSearch,
     startup: StartupWait,
     founding_bar: FoundingBar,
+    foundings: PeerFoundings,
     missed_rotation: MissedRotation,
     changes: MembershipChanges,
     evictions: Evictions,
@@ -204,6 +207,7 @@ impl Worker {
     ) -> Self {
         Self {
             changes: MembershipChanges::new(Autopilot::new(spec::autopilot(cx.config()))),
+            foundings: PeerFoundings::new(&cx),
             cx,
             formation,
             raft,
@@ -292,6 +296,14 @@ impl Worker {
         if self.upgrades.take_change(&self.cx) {
             let status = encode_status(&self.cx.core, self.formation.status());
             self.cx.bonds.publish_status(status);
+        }
+
+        if let Some(reason) = self.foundings.report(&self.cx, &self.peers) {
+            self.outages.clear();
+            return self.cx.core.set_unready(Some(Unready::Refused(reason)));
+        }
+        if self.foundings.is_report_pending() {
+            self.ticks.within(TICK);
         }
 
         let outage = self.report_outage();
@@ -508,6 +520,7 @@ impl Worker {
             cx: &self.cx,
             active: self.raft.active(),
             peers: &self.peers,
+            foundings: &self.foundings,
             missed_rotation: &self.missed_rotation,
             has_log_on_disk: self.persistence.log().is_some(),
             tickets_expired: self.tickets.is_expired(),

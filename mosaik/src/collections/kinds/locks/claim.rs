@@ -22,7 +22,7 @@ use crate::{
     },
     functions::ErrorText,
     groups::{
-        GroupCaller,
+        GroupCaller, RequestRefusal,
         services::clients::{Poller, ReadError},
     },
     lifecycle::{DrainGuard, WorkGuard},
@@ -400,6 +400,7 @@ fn error_of(error: ReadError) -> Error<()> {
     match error {
         ReadError::Encoding(error) => Error::Encoding((), error),
         ReadError::Unanswerable(why) => Error::Outdated((), why),
+        ReadError::FoundedAnew => Error::Request((), RequestRefusal::FoundedAnew),
     }
 }
 

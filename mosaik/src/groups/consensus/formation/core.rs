@@ -1,6 +1,10 @@
 //! The formation state machine: input handling and the state that all phases share.
 
-use std::{cmp::Ordering, collections::BTreeMap, time::Duration};
+use std::{
+    cmp::Ordering,
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::time::Instant;
@@ -177,6 +181,11 @@ impl Formation {
     /// Sets the effect of the peers that refuse this node, from the next input on.
     pub(crate) fn set_veto(&mut self, veto: Veto) {
         self.veto = veto;
+    }
+
+    /// Sets the incarnations that this node does not enter, from the next input on.
+    pub(crate) fn set_refused(&mut self, refused: BTreeSet<IncarnationId>) {
+        self.peers.refused = refused;
     }
 
     pub(crate) fn set_barred(&mut self, is_barred: bool) {

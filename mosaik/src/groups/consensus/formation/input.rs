@@ -74,6 +74,8 @@ pub(crate) struct Veto {
     pub(crate) own_state: bool,
     /// True while a starting node expects members that it has not met, or while they shut this node out.
     pub(crate) expects_members: bool,
+    /// True for an observer that has seen the group on disk. It does not make way for a founding.
+    pub(crate) keeps_copy: bool,
 }
 
 /// The end of a handover.

@@ -104,8 +104,9 @@ impl Formation {
         let is_replaced = rivals().any(|(_, rival)| replaces(rival, view)) && !is_bonded();
         let lost = is_replaced || voters.iter().all(|voter| self.peers.is_forgotten(voter));
 
+        let has_founders = self.peers.founders().count() >= self.config.strict.unwrap_or(1);
         // A descendant takes the observer over with its state.
-        let is_waited_for = self.peers.founders().count() >= self.config.strict.unwrap_or(1)
+        let is_waited_for = has_founders && !self.veto.keeps_copy
             || rivals().next().is_some() && self.successor(state.incarnation).is_none();
         let is_over = lost || self.config.strict.is_none() && !is_bonded();
         if !is_waited_for || voters.is_empty() || !is_over {

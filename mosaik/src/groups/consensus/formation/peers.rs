@@ -36,6 +36,8 @@ pub(super) struct Peers {
     pub(super) non_founders: BTreeSet<PeerId>,
     /// The candidates whose process has ended.
     pub(super) dead: BTreeSet<PeerId>,
+    /// The incarnations that this node neither joins nor counts as rivals.
+    pub(super) refused: BTreeSet<IncarnationId>,
 }
 
 #[derive(Debug)]
@@ -213,20 +215,24 @@ impl Peers {
         self.bonded().find(|(_, status)| status.leads(incarnation))
     }
 
+    /// Returns the leaders of the open incarnations that this node may enter.
+    pub(super) fn open_leaders(&self) -> impl Iterator<Item = (&PeerId, &FormationStatus)> {
+        self.bonded().filter(|(_, status)| {
+            status.leads_open() && status.incarnation.is_none_or(|id| !self.refused.contains(&id))
+        })
+    }
+
     /// Returns the leaders of the open incarnations other than `ours`.
     pub(super) fn rivals_of(
         &self,
         ours: IncarnationId,
     ) -> impl Iterator<Item = (&PeerId, &FormationStatus)> {
-        self.bonded()
-            .filter(move |(_, status)| status.leads_open() && status.incarnation != Some(ours))
+        self.open_leaders().filter(move |(_, status)| status.incarnation != Some(ours))
     }
 
     /// Returns the leader of the open incarnation that would win a contest, if there is one.
     pub(super) fn best_to_join(&self) -> Option<(&PeerId, IncarnationId)> {
-        self.bonded
-            .iter()
-            .filter(|(_, status)| status.leads_open())
+        self.open_leaders()
             .filter_map(|(peer, status)| {
                 let incarnation = status.incarnation?;
                 Some(((status.index, status.voters, std::cmp::Reverse(incarnation)), peer))

@@ -139,7 +139,7 @@ impl Formation {
             return None;
         }
 
-        let leaders = self.peers.bonded().filter(|(_, status)| status.leads_open());
+        let leaders = self.peers.open_leaders();
         let leaders =
             leaders.filter_map(|(peer, status)| Some((*peer, status.incarnation?, status.index)));
         let best = leaders

@@ -104,7 +104,7 @@ impl FormationStatus {
     }
 
     /// Returns the incarnation if the node is one of its founders or members.
-    pub(super) fn inside(&self) -> Option<IncarnationId> {
+    pub(crate) fn inside(&self) -> Option<IncarnationId> {
         match self.stage {
             Stage::Founding | Stage::Member => self.incarnation,
             Stage::Idle | Stage::Joining => None,

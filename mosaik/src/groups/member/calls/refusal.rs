@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::groups::types::skip::CommandRefusal;
+use crate::groups::{member::founding::FOUNDED_ANEW, types::skip::CommandRefusal};
 
 /// The reason why a member refuses a request, however often it is sent.
 // Peers receive it, so new variants are appended.
@@ -29,4 +29,8 @@ pub enum RequestRefusal {
     /// The group has had a [final backup](crate::guide::operating#moving-a-group).
     #[error("{}", CommandRefusal::Frozen.message())]
     Frozen,
+    /// The [client](crate::groups::Client) has seen the group on disk, and reaches only a
+    /// [new founding](crate::guide::storage#an-empty-state-does-not-pass-for-a-stored-one). It has sent nothing.
+    #[error("the group {FOUNDED_ANEW}")]
+    FoundedAnew,
 }

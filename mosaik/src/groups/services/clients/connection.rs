@@ -24,8 +24,11 @@ use super::{
 use crate::{
     functions::{CallError, Functions, HandlerPool, PeerCaller},
     groups::{
-        CallOutcome, GroupCaller, GroupKey, MemberRefusal, RequestRefusal, compat::FeatureLevel,
-        replica::format::Format, types::key::KeyProof,
+        CallOutcome, GroupCaller, GroupKey, MemberRefusal, RequestRefusal,
+        compat::FeatureLevel,
+        member::founding::{FOUNDED_ANEW, SeenFounding},
+        replica::format::Format,
+        types::key::KeyProof,
     },
     id::PeerId,
     schema::{self, EncodeError, Sent},
@@ -59,6 +62,8 @@ pub(crate) enum ClientError {
     Unproved,
     #[error("is elastic, and this client expects a strict quorum; declare it as its members do")]
     NotStrict,
+    #[error("{FOUNDED_ANEW}")]
+    FoundedAnew,
     #[error("has not migrated to this client's version yet")]
     NotYet,
     #[error("does not respond: {0}")]
@@ -73,9 +78,9 @@ pub(crate) enum ClientError {
 }
 
 impl ClientError {
-    /// Returns true if only a change of the client's key, tickets or declaration helps.
+    /// Returns true if only a change of the client's key, tickets or declaration helps, or other members.
     pub(super) fn is_refusal(&self) -> bool {
-        matches!(self, Self::Refused | Self::NotStrict)
+        matches!(self, Self::Refused | Self::NotStrict | Self::FoundedAnew)
     }
 
     pub(super) fn label(&self) -> &'static str {
@@ -84,7 +89,7 @@ impl ClientError {
             Self::Offline | Self::NoState(_) => "no_leader",
             // A member that stops lacks the function too.
             Self::Unreachable(_) | Self::NotServed => "unreachable",
-            Self::Refused | Self::NotStrict => "refused",
+            Self::Refused | Self::NotStrict | Self::FoundedAnew => "refused",
             Self::NotYet => "version",
             Self::Unanswerable(_) | Self::Encoding(_) | Self::Request(_) => "request",
         }
@@ -124,6 +129,8 @@ pub(crate) enum ReadError {
     Encoding(EncodeError),
     #[error("{0}")]
     Unanswerable(String),
+    #[error("the group {FOUNDED_ANEW}")]
+    FoundedAnew,
 }
 
 /// A member that is online, as it was at its greeting.
@@ -156,6 +163,7 @@ pub(crate) struct ClientConnection {
     pub(crate) members: HandlerPool,
     /// `None` for a client that has only tickets.
     key: Option<GroupKey>,
+    founding: Arc<SeenFounding>,
     greetings: PeerCaller<Bytes, Bytes, ()>,
     calls: PeerCaller<Bytes, Bytes, ()>,
     state: Mutex<ClientConnectionState>,
@@ -176,6 +184,7 @@ impl ClientConnection {
         core: Arc<GroupCaller>,
         functions: &Functions,
         key: Option<GroupKey>,
+        founding: Arc<SeenFounding>,
         health: ClientHealth,
     ) -> Self {
         let config = core.config();
@@ -189,6 +198,7 @@ impl ClientConnection {
             core,
             members,
             key,
+            founding,
             greetings,
             calls,
             state: Mutex::default(),
@@ -254,6 +264,14 @@ impl ClientConnection {
             return Err(ClientError::NotStrict);
         }
 
+        // A group that awaits its restore has no state to check yet.
+        if let Some(founding) = status.founding.as_ref().filter(|_| status.refusal.is_none())
+            && !self.founding.admit(founding)
+        {
+            self.state.lock().source.take_if(|source| source.peer == peer);
+            return Err(ClientError::FoundedAnew);
+        }
+
         let format = match status.format.take() {
             Some(bytes) => {
                 let agreed = Format::decode(&bytes).ok_or_else(malformed)?;
@@ -304,6 +322,7 @@ impl ClientConnection {
                     }
                 }
                 Ok(Some(Err(ClientError::Unreachable(_)))) if error.is_some() => {}
+                Ok(Some(Err(_))) if error == Some(ClientError::FoundedAnew) => {}
                 Ok(Some(Err(failure))) => error = Some(failure),
                 Err(_) if patience.is_some() => {}
                 Ok(None) | Err(_) => return Err(error.unwrap_or(ClientError::NoMembers)),
@@ -454,10 +473,19 @@ impl ClientConnection {
             };
 
             self.health.on_failure(&error);
+            if self.is_lasting_new_founding(&error) {
+                return Err(ReadError::FoundedAnew);
+            }
             unable.clear();
             suspects.clear();
             sleep(self.core.random().jittered(backoff.pause(), 0.5)).await;
         }
+    }
+
+    /// Returns true if calls are to fail with this error. Before the refusal counts, the members that this
+    /// client knows may only be in an election or a merge.
+    pub(super) fn is_lasting_new_founding(&self, error: &ClientError) -> bool {
+        *error == ClientError::FoundedAnew && self.health.is_refused()
     }
 
     /// Greets the source again, since its rollout may have ended. A failure shows at the next read.

@@ -41,6 +41,12 @@ pub(crate) fn decoders() -> Vec<Decoder> {
 
     let status = ServingStatus {
         refusal: Some(crate::groups::MemberRefusal::AwaitsRestore),
+        founding: Some(crate::groups::member::founding::GroupFounding {
+            root: incarnation,
+            is_restored: true,
+            is_on_disk: true,
+            merged: vec![incarnation],
+        }),
         leader: peer,
         term: Term(7),
         incarnation,

@@ -7,6 +7,7 @@ use crate::{
     groups::{
         MemberRefusal, RequestRefusal, StateMachine,
         compat::FeatureLevel,
+        member::founding::GroupFounding,
         replica::{
             encoding::session_id::SessionId,
             format::{FormatId, UpgradeHold},
@@ -82,6 +83,9 @@ pub(crate) struct ServingStatus {
     /// The reason why the group has no state to serve yet.
     #[serde(deserialize_with = "crate::schema::or_default")]
     pub(crate) refusal: Option<MemberRefusal>,
+    /// `None` from an older release.
+    #[serde(deserialize_with = "crate::schema::or_default")]
+    pub(crate) founding: Option<GroupFounding>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

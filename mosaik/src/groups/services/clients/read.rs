@@ -37,6 +37,7 @@ pub(crate) async fn read_collection(
     };
     match timeout(limit, connection.read_within(limit, attempt)).await {
         Ok(Ok(response)) => response,
+        Ok(Err(ReadError::FoundedAnew)) => Err(refused(RequestRefusal::FoundedAnew)),
         Ok(Err(error)) => {
             let group = connection.core.config().id.fmt_short();
             tracing::info!(%group, ?error, "no member can answer a read");

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     functions::Functions,
     groups::{
-        Access, CallOutcome, GroupCaller, GroupKey,
+        Access, CallOutcome, GroupCaller, GroupKey, RequestRefusal,
         commands::proposer::expire_calls,
         consensus::raft::transmission_limit,
         member::{
@@ -78,7 +78,8 @@ pub(crate) fn start(
     key: Option<GroupKey>,
     health: ClientHealth,
 ) -> ClientHandle {
-    let connection = Arc::new(ClientConnection::new(core.clone(), functions, key, health));
+    let connection =
+        Arc::new(ClientConnection::new(core.clone(), functions, key, Arc::default(), health));
     // A new leader must still have the responses to all calls that are under way.
     core.queue().update(|calls, _| calls.set_window(MAX_RESPONSES));
 
@@ -193,6 +194,11 @@ impl ClientSender {
             };
             connection.health.on_failure(&error);
             core.set_client_presence(Presence::Offline);
+            // Calls in doubt may still get their outcomes from the members that return.
+            if connection.is_lasting_new_founding(&error) && !self.is_in_doubt() {
+                let refusal = RequestRefusal::FoundedAnew;
+                self.refuse_all(&CallOutcome::Refused { index: Index::zero(), refusal });
+            }
 
             self.route = Route::Unknown;
             let is_idle = queue.is_empty();

@@ -30,6 +30,7 @@ use crate::{
         consensus::raft::RaftNode,
         member::{
             calls::{MAX_BATCH_CALLS, MAX_ENTRY_BYTES, RequestRefusal, select_outcomes},
+            founding::SeenFounding,
             typed::TypedMember,
         },
         replica::{
@@ -215,14 +216,15 @@ impl ClientAccess {
             return Some(MemberGreeting::Refused);
         }
 
-        let catalog = core.discovery().catalog();
-        self.greeted.lock().add(client, has_key, |known| catalog.get(known).is_some());
+        // A client that has no status has checked neither the format nor the founding.
+        let status = status(&core, &self.evaluator, known);
+        if status.is_some() {
+            let catalog = core.discovery().catalog();
+            self.greeted.lock().add(client, has_key, |known| catalog.get(known).is_some());
+        }
 
         tracing::debug!(client = %client.fmt_short(), ?level, "a client is admitted");
-        Some(MemberGreeting::Admitted(
-            key.map(|key| proof_of(MEMBER_PROOF, key)),
-            status(&core, &self.evaluator, known),
-        ))
+        Some(MemberGreeting::Admitted(key.map(|key| proof_of(MEMBER_PROOF, key)), status))
     }
 }
 
@@ -260,6 +262,7 @@ fn status(
         format: (known != Some(log.binding.agreed_id)).then(|| agreed.encode()),
         read_types: evaluator.read_types(core),
         refusal: seen.check(Access::WeakRead).err(),
+        founding: core.service::<Arc<SeenFounding>>().own(),
     })
 }
 

@@ -10,10 +10,10 @@ use super::protocol::{TAIL, TailEnvelope, TailRequest, TailResponse};
 use crate::{
     functions::{Functions, PeerCaller},
     groups::{
-        GroupCaller,
+        MemberState,
         compat::FeatureLevel,
         consensus::raft::LogMark,
-        member::served_readers::WAIT,
+        member::{founding::SeenFounding, served_readers::WAIT},
         services::clients::{ClientConnection, ClientError, ClientHealth, MemberContact, exchange},
     },
     id::PeerId,
@@ -53,10 +53,17 @@ pub(super) struct TailSource {
 }
 
 impl TailSource {
-    pub(super) fn new(core: &Arc<GroupCaller>, functions: &Functions) -> Self {
+    pub(super) fn new(member: &MemberState, functions: &Functions) -> Self {
+        let core = member.caller();
+        let founding = member.service::<Arc<SeenFounding>>().clone();
         let health = ClientHealth::new(core.clone(), None);
-        let connection =
-            ClientConnection::new(core.clone(), functions, Some(core.config().key), health);
+        let connection = ClientConnection::new(
+            core.clone(),
+            functions,
+            Some(core.config().key),
+            founding,
+            health,
+        );
         Self {
             caller: connection.caller(TAIL),
             connection,
@@ -98,6 +105,13 @@ impl TailSource {
         };
         if started.elapsed() >= limit {
             self.patience.pause();
+        }
+
+        // The member may have gone on to another founding since its greeting.
+        if let Ok(TailResponse::Start(start)) = &response
+            && self.connection.greet(member).await?.status.incarnation != start.next.incarnation
+        {
+            return Err(ClientError::Offline);
         }
 
         if let Ok(TailResponse::Entries { page, leader, timing, .. }) = &response {

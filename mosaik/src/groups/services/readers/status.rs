@@ -12,6 +12,7 @@ use crate::groups::{
     },
     member::{
         condition::{LeaderStatus, Presence},
+        founding::{FOUNDED_ANEW, REFUSAL_DELAY},
         staleness::record_current,
         state::MemberWriter,
     },
@@ -24,13 +25,21 @@ pub(super) struct TailStatus {
     stale_since: Option<Instant>,
     /// True if the last request has failed.
     is_failing: bool,
+    /// The time at which the reader has first refused a founding, since it was last current.
+    refused_at: Option<Instant>,
     outages: OutageWatch,
 }
 
 impl TailStatus {
     pub(super) fn new(writer: MemberWriter) -> Self {
         let stale_since = Some(Instant::now());
-        Self { writer, stale_since, is_failing: false, outages: OutageWatch::default() }
+        Self {
+            writer,
+            stale_since,
+            is_failing: false,
+            refused_at: None,
+            outages: OutageWatch::default(),
+        }
     }
 
     pub(super) fn is_current(&self) -> bool {
@@ -41,6 +50,7 @@ impl TailStatus {
     pub(super) fn set_current(&mut self, current_at: Option<Instant>, status: LeaderStatus) {
         self.stale_since = None;
         self.is_failing = false;
+        self.refused_at = None;
         self.outages.recovered();
         if let Some(at) = current_at.filter(|_| status.presence == Presence::Online) {
             record_current(self.writer.member(), at);
@@ -54,6 +64,10 @@ impl TailStatus {
         self.is_failing = is_failing;
     }
 
+    pub(super) fn set_founded_anew(&mut self) {
+        self.refused_at.get_or_insert_with(Instant::now);
+    }
+
     /// Takes a stale reader offline, and reports an outage that lasts. Cancel safe.
     pub(super) async fn watch(&mut self) -> Infallible {
         let Some(since) = self.stale_since else { pending::<!>().await };
@@ -65,12 +79,16 @@ impl TailStatus {
             self.writer.set_leader_status(LeaderStatus::default());
         }
 
+        // The reader's next attempt cancels this future, and so comes here again.
+        let is_refusing = self.refused_at.is_some_and(|at| at.elapsed() >= REFUSAL_DELAY);
         let outage = self.is_failing.then_some(Outage::NoVoters);
         let reason = match outage {
+            _ if is_refusing => format!("{} {FOUNDED_ANEW}", config.title.name),
             Some(outage) => outage.explain(config, false),
             None => format!("{} has not caught up with its leader yet", config.title.name),
         };
-        core.set_unready(Some(Unready::Waiting(reason.clone())));
+        let unready = if is_refusing { Unready::Refused } else { Unready::Waiting };
+        core.set_unready(Some(unready(reason.clone())));
 
         loop {
             if let Some(outage) = self.outages.observe(outage, false, Instant::now()) {

@@ -200,6 +200,9 @@ impl LogTail {
             matches!(error, ClientError::NotServed | ClientError::Unanswerable(_));
         self.refusals = if may_work_as_observer { self.refusals + 1 } else { 0 };
         self.status.set_stale(true);
+        if *error == ClientError::FoundedAnew {
+            self.status.set_founded_anew();
+        }
     }
 
     async fn on_response(&mut self, response: TailResponse) -> Result<(), TailError> {
