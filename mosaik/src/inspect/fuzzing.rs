@@ -124,6 +124,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         callers: vec![CallerReport { declaration, fingerprint: id, handlers: vec![peer] }],
         members: Vec::new(),
         client_outages: [(id, "it has no leader".into())].into(),
+        unopened: [(id, Some("map shop.stock".into()))].into(),
         departed: [(peer, "cleo".into())].into(),
         health: Some(NodeHealthReport { unready: vec!["it leaves".into()], connected: vec![peer] }),
     };

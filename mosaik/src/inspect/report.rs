@@ -53,6 +53,10 @@ pub struct NodeReport {
     /// The groups that have stopped serving its clients, each with the reason.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub client_outages: BTreeMap<GroupId, String>,
+    /// The groups in its data directory that it has not opened on disk, each with its kind and name if
+    /// those are stored. At most 64, and none while it starts.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub unopened: BTreeMap<GroupId, Option<String>>,
     /// Its rotated secrets and keys.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub rotations: Vec<RotationReport>,
@@ -142,6 +146,8 @@ pub(super) struct ReportExtension {
     memory: Option<MemoryReport>,
     #[serde(deserialize_with = "schema::or_default")]
     hosts: BoundedList<HostReport, { shards::MAX_REPORTED }>,
+    #[serde(deserialize_with = "schema::or_default")]
+    unopened: BTreeMap<GroupId, Option<String>>,
 }
 
 /// Reads the values of a producer of the previous release, which sends them only as text.
@@ -218,6 +224,7 @@ impl ReportExtension {
             delays: report.members.iter().filter_map(delays).collect(),
             departed: report.departed.clone(),
             client_outages: report.client_outages.clone(),
+            unopened: report.unopened.clone(),
             rotations: report.rotations.clone(),
             dry_runs: report.dry_runs.clone(),
             pipelines: BoundedList(report.pipelines.clone()),
@@ -291,6 +298,7 @@ impl ReportExtension {
             health: self.node,
             departed: self.departed,
             client_outages: self.client_outages,
+            unopened: self.unopened,
             rotations: self.rotations,
             dry_runs: self.dry_runs,
             pipelines: self.pipelines.0,

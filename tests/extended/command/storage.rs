@@ -4,13 +4,14 @@ use std::{fs, path::Path};
 
 use mosaik::{
     GroupKey, Network,
+    collections::Map,
     groups::{Group, Quorum, Storage},
 };
 use mosaik_tests::{
-    Counter, eventually, execute_with_retry, files_in, lone, private_dir, secs, unique_name,
+    Counter, eventually, execute_with_retry, files_in, lone, private_dir, secs, unique_name, within,
 };
 
-use super::{as_json, assert_has, fails, mosaik, outcome, succeeds};
+use super::{as_json, assert_has, fails, mosaik, observing, outcome, succeeds};
 
 async fn counter(directory: &Path) -> (Network, Group<Counter>) {
     let node = lone(&unique_name()).data_dir(directory).with_storage(Storage::Disk);
@@ -132,4 +133,52 @@ async fn check_finds_damage_in_each_small_file_and_names_a_wrong_key() {
         }
         assert_has(&succeeds(&mut check(key)).await, &["no damage"]);
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_names_a_group_that_nothing_opens_and_forget_deletes_it() {
+    const SECRET: &str = "a value that only the abandoned map holds";
+    let (name, root) = (unique_name(), private_dir().unwrap());
+    let start = async || {
+        lone(&name).data_dir(root.path()).with_storage(Storage::Disk).build().await.unwrap()
+    };
+    let open = async |node: &Network, name: &str| {
+        let map = Map::<u8, String>::new(node, name);
+        within(secs(30), "the map", map.when().online()).await;
+        map
+    };
+    let forget = |words: &str| {
+        let mut command = mosaik("storage forget");
+        command.arg(root.path()).args(words.split(' '));
+        command
+    };
+
+    let node = start().await;
+    let maps = [open(&node, "abandoned").await, open(&node, "kept").await];
+    maps[0].insert(1, SECRET.into()).await.unwrap();
+    maps[1].insert(1, "stays".into()).await.unwrap();
+    node.shutdown().await;
+
+    let node = start().await;
+    let _kept = open(&node, "kept").await;
+    node.readiness().opened_all();
+    node.readiness().wait().await.unwrap();
+    let (_, status, _) = outcome(&mut observing(&name, &node, "status")).await;
+    assert_has(&status, &["stores map abandoned"]);
+    assert!(!status.contains("stores map kept"), "{status}");
+    fails(&mut forget("abandoned --yes"), "a node runs on").await;
+    node.shutdown().await;
+
+    let holds_secret = |file: &std::path::PathBuf| {
+        fs::read(file).unwrap().windows(SECRET.len()).any(|bytes| bytes == SECRET.as_bytes())
+    };
+    fails(&mut forget("abandoned"), "add --yes").await;
+    fails(&mut forget("unknown --yes"), "there is no stored group").await;
+    assert!(files_in(root.path()).iter().any(holds_secret));
+    succeeds(&mut forget("abandoned --yes")).await;
+    assert!(!files_in(root.path()).iter().any(holds_secret));
+
+    let node = start().await;
+    assert!(open(&node, "abandoned").await.is_empty());
+    assert_eq!(open(&node, "kept").await.get(&1).as_deref(), Some("stays"));
 }

@@ -330,7 +330,7 @@ pub enum Subcommand {
         #[command(flatten)]
         keys: KeyArgs,
     },
-    /// Verify the data directory of a stopped node, or make backups from it
+    /// Verify the data directory of a stopped node, make backups from it, or delete a group in it
     #[command(subcommand)]
     Storage(StorageCommand),
     /// Issue, show and verify tickets

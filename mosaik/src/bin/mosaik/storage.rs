@@ -43,6 +43,17 @@ pub enum StorageCommand {
         #[arg(long, value_name = "DIR", value_parser = files::path())]
         backup: Option<PathBuf>,
     },
+    /// Delete a group that the node's program no longer opens
+    ///
+    /// It deletes this node's copy, and the other members are not told. Run it as the node's user,
+    /// since it writes the log again. `storage check --backup` saves the group first.
+    Forget {
+        /// The data directory
+        #[arg(value_name = "DIR", value_parser = files::path())]
+        directory: PathBuf,
+        /// The group's name, or the first digits of its id
+        group: String,
+    },
 }
 
 pub async fn run(
@@ -50,16 +61,49 @@ pub async fn run(
     key: Option<StorageKey>,
     out: &Output,
 ) -> anyhow::Result<ExitCode> {
-    let StorageCommand::Check { directory, backup } = command;
+    let (StorageCommand::Check { directory, .. } | StorageCommand::Forget { directory, .. }) =
+        &command;
     let name = directory.display();
-    fs::read_dir(&directory).with_context(|| format!("cannot read {name}"))?;
-    let _lock = lock(&directory)?;
+    fs::read_dir(directory).with_context(|| format!("cannot read {name}"))?;
+    let _lock = lock(directory, matches!(command, StorageCommand::Forget { .. }))?;
 
-    let check = check_storage(&directory, key)?;
+    let check = check_storage(directory, key)?;
     ensure!(
         check.format.is_some() || !check.defects.is_empty() || !check.set_aside.is_empty(),
-        "{name} holds no groups; name the directory that a node with disk storage gets as --data-dir"
+        "{name} holds no groups; name the directory that a node gets as --data-dir"
     );
+
+    match command {
+        StorageCommand::Check { backup, .. } => report(check, backup, out).await,
+        StorageCommand::Forget { group, .. } => forget(&check, &group, out).await,
+    }
+}
+
+async fn forget(check: &StorageCheck, wanted: &str, out: &Output) -> anyhow::Result<ExitCode> {
+    ensure!(!check.lacks_key, "the directory is encrypted; name its key with --storage-key-file");
+    let Some(node) = check.node.filter(|_| check.defects.is_empty()) else {
+        bail!("the directory is damaged, and nothing was deleted; see `mosaik storage check`");
+    };
+    ensure!(!check.groups.is_empty(), "the directory holds no groups");
+
+    let id_and_name = |group: &&StoredGroup| (group.id.to_string(), Some(name_of(group)));
+    let group = select::one("stored group", wanted, &check.groups, id_and_name)?;
+    let name = format!("{} (group {})", name_of(group), group.id.short());
+    out.confirm(format_args!(
+        "this deletes {name} from the directory, which may hold its last copy"
+    ))
+    .await?;
+
+    group.forget(node)?;
+    out.note(format_args!("deleted {name}"));
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn report(
+    check: StorageCheck,
+    backup: Option<PathBuf>,
+    out: &Output,
+) -> anyhow::Result<ExitCode> {
     out.either(&check, || print(&check, out))?;
 
     let mut is_sound = check.defects.is_empty();
@@ -88,10 +132,11 @@ pub async fn run(
 
 /// Keeps a node from starting on the directory, and fails if one runs: its files change while they
 /// are read, and would seem damaged.
-fn lock(directory: &Path) -> anyhow::Result<Option<File>> {
+fn lock(directory: &Path, is_exclusive: bool) -> anyhow::Result<Option<File>> {
     let data_dir = if directory.ends_with("groups") { &directory.join("..") } else { directory };
     let Ok(file) = File::open(data_dir.join("node.lock")) else { return Ok(None) };
-    if let Err(TryLockError::WouldBlock) = file.try_lock_shared() {
+    let locked = if is_exclusive { file.try_lock() } else { file.try_lock_shared() };
+    if let Err(TryLockError::WouldBlock) = locked {
         bail!("a node runs on {}; stop it, or use `mosaik backup`", directory.display());
     }
     Ok(Some(file))

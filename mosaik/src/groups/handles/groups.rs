@@ -35,6 +35,9 @@ use crate::{
     tickets::Zones,
 };
 
+/// The most stored groups that a node reports as not opened.
+const MAX_UNOPENED: usize = 64;
+
 /// The entry point for joining groups on a node. Cheap to clone.
 ///
 /// It is handed out by the network.
@@ -201,6 +204,22 @@ impl Groups {
                 Some((connection.core.config().id, connection.health.outage()?))
             })
             .collect()
+    }
+
+    /// Returns the stored groups that the program has not opened on disk, with their titles.
+    pub(crate) fn unopened(&self) -> BTreeMap<GroupId, Option<String>> {
+        let Some(store) = &self.0.node.store else { return BTreeMap::new() };
+        let mut stored = store.held_groups();
+        for member in self.0.members() {
+            if member.config().storage == Storage::Disk {
+                stored.remove(&member.config().id);
+            }
+        }
+
+        // The owner of a family opens and deletes its groups.
+        let instances = self.0.instances.lock();
+        let unopened = stored.difference(&instances).take(MAX_UNOPENED);
+        unopened.map(|group| (*group, store.name_of(group))).collect()
     }
 
     /// Returns this node's member of a group, without keeping it in the group.

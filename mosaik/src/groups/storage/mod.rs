@@ -9,6 +9,8 @@ mod content;
 mod damage;
 mod family;
 mod folder;
+#[cfg(feature = "cli")]
+mod forget;
 mod formats;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) mod fuzzing;
@@ -50,6 +52,7 @@ pub(crate) use self::{
 #[cfg(feature = "cli")]
 pub(crate) use self::{
     folder::{FOLDER, StoreFolder},
+    forget::forget,
     formats::read_format,
     salvage::{SalvagedMember, SalvagedStore},
 };

@@ -27,6 +27,7 @@ use crate::{
     functions::Functions,
     groups::{Groups, handles::untyped::CallTypes},
     id::PeerId,
+    lifecycle::STARTUP_LIMIT,
     pipelines::Pipelines,
     schema::declaration::{Declarations, SchemaChoice},
     shards::Shards,
@@ -267,6 +268,8 @@ impl InspectServer {
         let over_tcp = links.iter().filter(|link| link.uses_tcp()).take(MAX_CONNECTED);
         let fallbacks = links.iter().filter_map(|link| Some((link.peer(), link.tcp_fallback()?)));
 
+        let has_started = groups.readiness().was_ready() || self.started.elapsed() >= STARTUP_LIMIT;
+
         let declarations = &mut Declarations::new(schemas);
         let mut report = NodeReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -286,6 +289,7 @@ impl InspectServer {
             tcp_peers: over_tcp.map(|link| link.peer()).collect(),
             tcp_fallbacks: fallbacks.take(MAX_CONNECTED).collect(),
             client_outages: groups.client_outages(),
+            unopened: if has_started { groups.unopened() } else { Default::default() },
             dry_runs: self.parts.discovery.ticket_refusals().dry_runs.records(),
             attestation: AttestationReport {
                 refusals: self.parts.discovery.ticket_refusals().attestations.records(),

@@ -11,6 +11,7 @@ mod services;
 mod settings;
 mod shards;
 mod size;
+mod stored;
 mod time;
 mod types;
 

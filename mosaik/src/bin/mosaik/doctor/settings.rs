@@ -53,6 +53,7 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         .chain(super::size::check_memory(observer, survey))
         .chain(super::services::check(&checks.overview.groups))
         .chain(checks.risks())
+        .chain(super::stored::check(observer, survey))
         .collect()
 }
 
@@ -81,6 +82,7 @@ pub fn health(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         .chain(super::size::check_memory(observer, survey))
         .chain(super::services::check(&checks.overview.groups))
         .chain(checks.risks())
+        .chain(super::stored::check(observer, survey))
         .collect()
 }
 

@@ -1,4 +1,4 @@
-//! Verifies a data directory whose node does not run, and makes backups from it.
+//! Verifies a data directory whose node does not run, makes backups from it, and deletes its groups.
 
 use std::path::{Path, PathBuf};
 
@@ -12,11 +12,11 @@ use crate::{
     groups::{
         Encryption, StorageError,
         consensus::raft,
-        storage::{FOLDER, SalvagedMember, SalvagedStore, StoreFolder},
+        storage::{FOLDER, SalvagedMember, SalvagedStore, StoreFolder, forget},
         types::error::backup::BackupError,
     },
     id::{GroupId, PeerId, UniqueId},
-    system::disk::Disk,
+    system::disk::{Disk, block_on_real},
     util::blob::ByteStream,
 };
 
@@ -120,6 +120,11 @@ impl StorageCheck {
 }
 
 impl StoredGroup {
+    /// Deletes the group from the directory of this node, which must have no defect. It blocks.
+    pub fn forget(&self, node: PeerId) -> Result<(), StorageError> {
+        block_on_real(forget(&self.folder, node, self.id))
+    }
+
     /// Returns a backup with the snapshot and all entries after it. It blocks, and so does reading that.
     pub fn backup(&self) -> Result<ByteStream, BackupError> {
         let snapshot = self.member.snapshot(&self.folder);
