@@ -15,8 +15,8 @@
 //! Until then, the quorum needs both survivors.
 //!
 //! The accounts are kept in memory. If two of the three fail at once, the last one cannot commit
-//! changes: stop it and start over. With `--storage disk` and a `--data-dir` for each process, all
-//! three can stop and resume.
+//! changes: stop it and start over. With a `--data-dir` for each process, all three can stop and
+//! resume.
 //!
 //! `bank.rs` is the part to copy: a struct and its methods.
 

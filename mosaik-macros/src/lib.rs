@@ -102,7 +102,7 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `quorum = elastic` | like `majority`, but the group goes on 15 s after it has lost its majority, on both sides of a split |
 /// | `on_rivals = "keep-winner"` | no replay: the half with the longer log is kept, and `GroupEvent::Merged` counts what the other lost; default `"replay"` |
 /// | `rebuild = restate` | a `fn(&Self) -> Vec<LedgerCommand>` that restates the state, for halves that were founded apart and no longer have their commands; equal states must give the same order, so sort what a `HashMap` yields |
-/// | `storage = "disk"` | `"disk"` survives a restart of all members, `"memory"` does not; default: the node's `--storage` |
+/// | `storage = "disk"` | `"disk"` survives a restart of all members, `"memory"` does not; default: the node's `--storage`, or else on disk with a data directory |
 /// | `max_voters = 5` | how many vote; further members learn |
 /// | `expected_founders = 20` | the most nodes that may start a strict group together; a majority of them founds it. Needed above 5 with `quorum = 3` |
 /// | `snapshot_every = 20_000` | commands after which the state is saved and the log cut |
@@ -157,7 +157,7 @@ pub fn group_state(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// |---|---|
 /// | `quorum = 3` | three writers found it, and ever after a majority must agree; must be odd. `majority` if not given: one founds it, and a minority waits. With `elastic`, a minority goes on after 15 s |
 /// | `on_rivals = "keep-winner"` | when two halves meet, the writes of one are dropped; default `"replay"` |
-/// | `storage = "disk"` | `"disk"` survives a restart of all members, `"memory"` does not; default: the node's `--storage` |
+/// | `storage = "disk"` | `"disk"` survives a restart of all members, `"memory"` does not; default: the node's `--storage`, or else on disk with a data directory |
 /// | `max_voters = 5` | how many writers vote; further ones learn |
 /// | `expected_founders = 20` | the most writers that may start it together, with a strict quorum; a majority of them founds it. Needed above 5 with `quorum = 3` |
 /// | `snapshot_every = 20_000` | writes after which the state is saved and the log cut |

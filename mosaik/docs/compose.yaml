@@ -16,7 +16,6 @@ x-node: &node
     MOSAIK_MDNS: "false"
     MOSAIK_NETWORK_SECRET_FILE: /run/secrets/network-secret
     MOSAIK_DATA_DIR: /data
-    MOSAIK_STORAGE: disk
   networks:
     default:
       # A name that resolves to all three.

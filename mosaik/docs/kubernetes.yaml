@@ -98,8 +98,6 @@ spec:
               value: /keys/network-secret
             - name: MOSAIK_DATA_DIR
               value: /data
-            - name: MOSAIK_STORAGE
-              value: disk
             # Services and ingresses learn of the stop meanwhile.
             - name: MOSAIK_SHUTDOWN_DELAY
               value: 5s

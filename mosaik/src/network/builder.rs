@@ -183,8 +183,8 @@ impl NetworkBuilder {
     }
 
     /// Sets the directory for persistent state: the node's key (mode 0600), its last start time, and
-    /// its groups on disk. The directory is created if it is missing. Only one running node can use it
-    /// at a time.
+    /// its groups, unless they [stay in memory](Self::with_storage). The directory is created if it is missing.
+    /// Only one running node can use it at a time.
     pub fn data_dir(mut self, path: impl Into<PathBuf>) -> Self {
         self.config.data_dir = Some(crate::system::text::path(&path.into()));
         self
@@ -224,10 +224,10 @@ impl NetworkBuilder {
         self
     }
 
-    /// Sets the storage of all groups and collections that name none. Those in a trust zone follow it only on a
-    /// confidential node. Default: [`Storage::Memory`]. [`Storage::Disk`] needs a [`data_dir`](Self::data_dir).
+    /// Sets the storage of all groups and collections that name none. Default: [`Storage::Disk`] with a
+    /// [`data_dir`](Self::data_dir), which that needs, and else [`Storage::Memory`].
     pub fn with_storage(mut self, storage: Storage) -> Self {
-        self.config.storage = storage;
+        self.config.storage = Some(storage);
         self
     }
 

@@ -6,11 +6,7 @@ use futures::future::BoxFuture;
 use tokio::time::timeout;
 
 use super::{Error, NetworkBuilder};
-use crate::{
-    discovery::Roles,
-    groups::{Encryption, Storage},
-    system::encryption::StorageKey,
-};
+use crate::{discovery::Roles, groups::Encryption, system::encryption::StorageKey};
 
 /// The longest time that a program may take to fetch its storage key. After it, the start fails with
 /// `Error::StorageKey`.
@@ -59,7 +55,7 @@ impl NetworkBuilder {
         let mut builder = Self { sim: None, is_unsampled: true, ..self.clone() };
         let config = &mut builder.config;
         config.data_dir = None;
-        config.storage = Storage::Memory;
+        config.storage = None;
         config.awaited_restores.clear();
         config.secret_key = None;
         config.roles = Roles::default();

@@ -43,8 +43,8 @@ pub struct NetworkConfig {
     pub secret_key: Option<SecretKey>,
     /// The directory for the node's persistent state. Default: none.
     pub data_dir: Option<PathBuf>,
-    /// The storage of groups and collections that name none. Default: memory.
-    pub storage: groups::Storage,
+    /// The storage of groups and collections that name none. Default: the disk if there is a `data_dir`.
+    pub storage: Option<groups::Storage>,
     /// The id of the program's build. Default: a hash of the executable.
     pub build_id: Option<String>,
     /// The validators that every peer must pass, all of them. Default: none.
@@ -96,7 +96,7 @@ impl Default for NetworkConfig {
             advertise: BTreeSet::new(),
             secret_key: None,
             data_dir: None,
-            storage: groups::Storage::Memory,
+            storage: None,
             build_id: None,
             ticket_validators: Vec::new(),
             group_key: None,

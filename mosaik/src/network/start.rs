@@ -238,7 +238,7 @@ async fn open_data_dir(
             }
             Ok(Some(Arc::new(DataDir::open_when_free(path).await?)))
         }
-        None if config.storage == Storage::Disk => Err(StorageError::NoDataDir.into()),
+        None if config.storage == Some(Storage::Disk) => Err(StorageError::NoDataDir.into()),
         None => Ok(None),
     }
 }
@@ -482,6 +482,7 @@ impl NodeContext {
         let pipelines =
             Pipelines::new(&tasks, self.random.clone(), self.shutdown.clone(), telemetry.clone());
 
+        let default_storage = if store.is_some() { Storage::Disk } else { Storage::Memory };
         let restores = &self.config.awaited_restores;
         let groups = Groups::start(GroupsParts {
             transport: transport.clone(),
@@ -494,7 +495,7 @@ impl NodeContext {
             named: NamedSettings::new(settings.group_keyrings, restores, &self.readiness),
             build: settings.build_id.clone(),
             roles: self.config.roles.clone(),
-            storage: self.config.storage,
+            storage: self.config.storage.unwrap_or(default_storage),
             joins_only: self.config.joins_only,
             group_key: settings.group_key,
             store,

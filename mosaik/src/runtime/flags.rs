@@ -211,12 +211,12 @@ pub(crate) struct MosaikFlags {
     )]
     pub(crate) dht_node: Vec<String>,
 
-    /// Directory that keeps this node's key and its groups on disk [env: MOSAIK_DATA_DIR]
+    /// Directory that keeps this node's key and its groups [env: MOSAIK_DATA_DIR]
     #[arg(long, id = "mosaik-data-dir", value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
 
-    /// Storage of the groups and collections that name none: memory, or disk, which needs --data-dir
-    /// [env: MOSAIK_STORAGE]
+    /// Storage of the groups and collections that name none: disk, the default with --data-dir, or
+    /// memory [env: MOSAIK_STORAGE]
     #[arg(long, id = "mosaik-storage", value_name = "KIND", value_parser = parsed::<Storage>)]
     pub(crate) storage: Option<Storage>,
 

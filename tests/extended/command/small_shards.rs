@@ -48,7 +48,7 @@ scores!(Newer [shards = 2, key = u32, version = 1, compatible_with = 0] #[key(pl
     }
 );
 
-#[mosaik::group_state("notes", quorum = 1)]
+#[mosaik::group_state("notes", quorum = 1, storage = "memory")]
 #[derive(Clone, Default)]
 struct Notes;
 

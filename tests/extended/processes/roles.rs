@@ -132,3 +132,24 @@ fn standard_variables_export_the_spans_of_a_request() {
     }
     assert!(!sent.contains("mosaik::tasks") && !sent.contains("iroh"), "{sent:?}");
 }
+
+#[test]
+fn local_cluster_is_on_disk_only_with_a_data_directory() {
+    let directory = mosaik_tests::private_dir().unwrap();
+    let count = |data_dir: Option<&std::path::Path>| {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_cluster-node"));
+        command.args(["--local-cluster", "--console=false", "--role", "count"]);
+        if let Some(data_dir) = data_dir {
+            command.arg("--data-dir").arg(data_dir);
+        }
+
+        let ended = command.output().unwrap();
+        assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stderr));
+        String::from_utf8(ended.stdout).unwrap()
+    };
+
+    assert!(count(None).contains("runs: 1"));
+    for runs in ["runs: 1", "runs: 2"] {
+        assert!(count(Some(directory.path())).contains(runs));
+    }
+}

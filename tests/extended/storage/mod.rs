@@ -16,6 +16,7 @@ use tempfile::TempDir;
 
 mod backups;
 mod changes;
+mod defaults;
 mod empty_states;
 mod encrypted;
 mod failing;

@@ -184,9 +184,9 @@ async fn disk_storage_is_refused_without_a_directory(node: Network) {
 fn group_in_a_trust_zone_reaches_no_file() {
     on_disks(1, async |disks| {
         let zone = || TrustZone::new("stored").require(SharedKey::new("9f86d081884c7d65"));
-        let refusal = disks.member(0).zone(zone()).with_storage(Storage::Disk).try_join();
+        let refusal = disks.member(0).zone(zone()).try_join();
         assert_eq!(refusal.unwrap_err(), JoinError::Storage(StorageError::InTrustZone));
-        let group = disks.member(0).zone(zone()).join();
+        let group = disks.member(0).zone(zone()).with_storage(Storage::Memory).join();
         count(&group, 1).await;
         assert!(!disks.store(0).exists());
         assert!(matches!(

@@ -129,7 +129,7 @@ impl CollectionConfig {
         self
     }
 
-    /// Sets the storage, which must be the same on all nodes. Default: that of the
+    /// Sets the storage, which must be the same on all writers. Default: that of the
     /// [node](crate::network::NetworkBuilder::with_storage). A reader needs no data directory.
     pub const fn with_storage(mut self, storage: Storage) -> Self {
         self.storage = Some(storage);

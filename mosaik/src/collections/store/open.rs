@@ -164,7 +164,7 @@ impl StoreSpec<'_> {
             consensus: config.consensus.clone(),
             quorum: self.quorum(config),
             on_rivals: config.on_rivals,
-            storage: groups.storage_of(config.storage, zone.is_some()),
+            storage: groups.storage_of(config.storage, zone.is_some() && observer),
             max_voters: config.max_voters,
             expected_founders: config.expected_founders,
             joins_only: config.joins_only,

@@ -37,8 +37,8 @@ const MOST_VOTERS: usize = 31;
 
 /// Collects the options for joining a group. Created by [`Groups::with_key`].
 ///
-/// Members need the same quorum, storage and ticket validators, and refuse a node that differs. If
-/// nodes with different settings start together, the group takes the more common ones.
+/// Members need the same quorum and ticket validators, and all but readers the same storage. They refuse a
+/// node that differs. If nodes with different settings start together, the group takes the more common ones.
 ///
 /// ```
 /// # async fn example(network: mosaik::Network) {
@@ -355,7 +355,10 @@ impl<'g> GroupBuilder<'g> {
             consensus: options.consensus.unwrap_or_default(),
             quorum: options.quorum.unwrap_or_default(),
             on_rivals: options.on_rivals.unwrap_or_default(),
-            storage: groups.storage_of(options.storage, zone.is_some()),
+            storage: groups.storage_of(
+                options.storage,
+                zone.is_some() && preference == LeadershipPreference::Observer,
+            ),
             max_voters: options.max_voters.unwrap_or(DEFAULT_MAX_VOTERS),
             expected_founders: options.expected_founders,
             joins_only: options.joins_only,
@@ -432,8 +435,8 @@ impl<M> GroupBuilder<'_, M> {
         self
     }
 
-    /// Sets the storage for the log and snapshots, which must be the same on all members. Default:
-    /// that of the [node](crate::network::NetworkBuilder::with_storage).
+    /// Sets the storage for the log and snapshots, which must be the same on all but readers. Default:
+    /// that of the `#[group_state]`, or else of the [node](crate::network::NetworkBuilder::with_storage).
     ///
     /// ```no_run
     /// use mosaik::groups::Storage;

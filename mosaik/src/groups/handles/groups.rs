@@ -61,18 +61,11 @@ impl Groups {
         &self.0.node.config
     }
 
-    /// Returns the storage that a group names, or else that of the node.
-    pub(crate) fn storage_of(&self, named: Option<Storage>, is_in_zone: bool) -> Storage {
-        let is_barred = is_in_zone && !self.encryption().is_confidential;
-        if named.is_none() && is_barred && self.0.node.storage == Storage::Disk {
-            tracing::warn!(
-                "a group in a trust zone stays in memory, although the node's storage is the disk; only a \
-                confidential node stores it. \
-                Make the node confidential, or declare the group with `storage = \"memory\"`"
-            );
-            return Storage::Memory;
-        }
-        named.unwrap_or(self.0.node.storage)
+    /// Returns the storage that a group names, or else that of the node. A reader in a zone does not need the
+    /// disk that it may not use.
+    pub(crate) fn storage_of(&self, named: Option<Storage>, reads_in_zone: bool) -> Storage {
+        let is_barred = reads_in_zone && !self.encryption().is_confidential;
+        named.unwrap_or(if is_barred { Storage::Memory } else { self.0.node.storage })
     }
 
     pub(crate) fn encryption(&self) -> &crate::groups::Encryption {

@@ -35,11 +35,12 @@ async fn store_name(core: &MemberState, store: &DiskStore) {
         return;
     }
 
-    // A reader that tails is online too, but stores nothing.
+    // A reader that tails, or whose group is in memory, is online too, but stores nothing.
+    let is_stored = || core.node().is_some() && store.read(&config.id, |_| ()).is_some();
     _ = core
         .conditions()
         .subscribe()
-        .wait_for(|status| status.serves(Access::Call) && core.node().is_some())
+        .wait_for(|status| status.serves(Access::Call) && is_stored())
         .await;
 
     let name = &config.title.name;

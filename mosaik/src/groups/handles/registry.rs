@@ -587,12 +587,17 @@ impl Registry {
 /// Refuses a second handle that differs from the running member in a setting on which members must agree.
 fn check_agreement(running: &GroupConfig, asked: &GroupConfig) -> Result<(), JoinError> {
     // Handshakes do not tell `Majority` from `Elastic`, but one member has only one of them.
-    if running.quorum != asked.quorum && !asked.is_reader() {
+    if running.quorum != asked.quorum && asked.preference != LeadershipPreference::Observer {
         let [running, asked] = [running, asked].map(GroupConfig::quorum_text);
         return Err(JoinError::ConfigMismatch { field: "quorum", running, asked });
     }
 
-    match worker::agreement(running).differs_from(&worker::agreement(asked)) {
+    let [ours, mut theirs] = [running, asked].map(worker::agreement);
+    if asked.preference == LeadershipPreference::Observer {
+        theirs.storage.clone_from(&ours.storage);
+    }
+
+    match ours.differs_from(&theirs) {
         None => Ok(()),
         Some(Mismatch { field, ours: running, theirs: asked, .. }) => {
             Err(JoinError::ConfigMismatch { field, running, asked })

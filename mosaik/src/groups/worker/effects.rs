@@ -239,6 +239,8 @@ impl Worker {
         }
 
         self.foundings.on_entering(&self.cx, &self.peers, incarnation);
+        self.persistence.set_group_on_disk(self.foundings.is_on_disk());
+        self.formation.set_on_disk(self.foundings.is_on_disk());
 
         let started = async {
             let me = self.formation.me();

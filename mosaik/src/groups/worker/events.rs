@@ -123,8 +123,7 @@ impl Worker {
         }
     }
 
-    /// Returns a peer's status, unless it is malformed or names a format that only another handshake
-    /// can bring.
+    /// Returns a peer's status, unless it is malformed or needs another handshake.
     fn record_status(&mut self, peer: PeerId, status: &[u8]) -> Option<FormationStatus> {
         let StatusWithFormats {
             mut formation,
@@ -142,6 +141,13 @@ impl Worker {
         if self.peers.claim(&peer) != Some(formats)
             && formats.ids().any(|id| self.cx.core.formats().get(id).is_none())
         {
+            self.cx.bonds.get(&peer)?.close(CloseReason::Cancelled);
+            return None;
+        }
+
+        // A reader has become a writer since the handshake. The next one refuses it.
+        let are_writers = !formation.observer && !self.cx.core.is_observer();
+        if are_writers && storage.is_some_and(|storage| storage != self.cx.config().storage) {
             self.cx.bonds.get(&peer)?.close(CloseReason::Cancelled);
             return None;
         }

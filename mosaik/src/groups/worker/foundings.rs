@@ -77,6 +77,10 @@ impl PeerFoundings {
         self.is_on_disk = theirs.unwrap_or(cx.config().storage) == Storage::Disk;
     }
 
+    pub(super) fn is_on_disk(&self) -> bool {
+        self.is_on_disk
+    }
+
     /// Records the founding of this member's incarnation, once that takes commands.
     pub(super) fn record(&self, active: &ActiveIncarnation) {
         let flags = active.flags();

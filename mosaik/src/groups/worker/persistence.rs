@@ -69,6 +69,8 @@ fn plan_closing(is_stored: bool, is_removed: bool) -> Vec<DiskEffect> {
 pub(super) struct Persistence {
     /// `None` for a group in memory.
     store: Option<DiskStore>,
+    /// The store of an observer whose group is in memory.
+    unused_store: Option<DiskStore>,
     /// The log of the current incarnation.
     log: Option<Arc<MemberDisk>>,
     /// The mark that was last sent to all peers.
@@ -85,7 +87,21 @@ impl Persistence {
     pub(super) fn new(store: Option<DiskStore>, group: &GroupId) -> Self {
         let damage = store.as_ref().and_then(|store| store.loss_of(group));
         let observed = StartHistory::default();
-        Self { store, log: None, sent_mark: None, observed, damage, stored_format: None }
+        Self {
+            store,
+            unused_store: None,
+            log: None,
+            sent_mark: None,
+            observed,
+            damage,
+            stored_format: None,
+        }
+    }
+
+    /// Follows the storage of the incarnation that the member enters: an observer stores no group in memory.
+    pub(super) fn set_group_on_disk(&mut self, is_on_disk: bool) {
+        let store = self.store.take().or(self.unused_store.take());
+        if is_on_disk { self.store = store } else { self.unused_store = store }
     }
 
     pub(super) fn damage(&self) -> Option<&StorageError> {

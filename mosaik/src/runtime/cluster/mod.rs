@@ -30,7 +30,7 @@ use super::{
     outcome::Outcome,
     parameters::MainNetwork,
     roles::DefaultEnv,
-    settings::ProgramSettings,
+    settings::{ProgramSettings, assign_folders},
     signals::Signals,
     start::{self, StartError},
 };
@@ -49,6 +49,9 @@ const SURVEY_PAUSE: Duration = Duration::from_millis(250);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time after which the parent names the nodes that are not ready.
 const SLOW_START: Duration = Duration::from_secs(20);
+
+/// The name of the parent's node, and of its data directory.
+const PARENT: &str = "local-cluster";
 
 /// The variables that apply to the parent alone.
 const OF_PARENT: [&str; 6] = [
@@ -80,6 +83,9 @@ impl LocalCluster {
         defaults: DefaultEnv,
     ) -> Result<Self, StartError> {
         let program = env::current_exe().map_err(StartError::Cluster)?;
+        let default_storage =
+            if settings.data_dir.is_some() { Storage::Disk } else { Storage::Memory };
+        let storage = settings.storage.unwrap_or(default_storage);
         let directory = ClusterDirectory::create(settings.data_dir.take());
         let directory = directory.map_err(StartError::Cluster)?;
 
@@ -91,10 +97,9 @@ impl LocalCluster {
             key_variable = choose_public_key(settings);
         }
         settings.offline = flags.offline.unwrap_or(true);
-        settings.storage = Storage::Memory;
         settings.awaited_restores.clear();
-        settings.networks.iter_mut().for_each(|network| network.folder = None);
-        settings.labels.insert(0, ("name", "local-cluster").into());
+        set_own_storage(settings, &directory, storage)?;
+        settings.labels.insert(0, ("name", PARENT).into());
 
         // The parent comes after the nodes of its own roles.
         let own = settings.roles.declared().iter().filter(|role| role.is_own);
@@ -110,6 +115,7 @@ impl LocalCluster {
             variables: shared_variables(settings, defaults)
                 .into_iter()
                 .chain(key_variable)
+                .chain([("MOSAIK_STORAGE", storage.to_string().into())])
                 .collect(),
             restarts: settings.cluster == ClusterMode::Restart,
             stop_limit: settings.shutdown_delay + settings.shutdown_timeout + STOP_MARGIN,
@@ -254,6 +260,26 @@ fn started_roles(roles: &Roles) -> impl Iterator<Item = &RoleReport> + Clone {
 
 fn node_name(role: &str, index: u16) -> String {
     format!("{role}-{}", u32::from(index) + 1)
+}
+
+/// Gives the parent a data directory if it runs roles in a cluster on disk, since they may write too.
+fn set_own_storage(
+    settings: &mut ProgramSettings,
+    directory: &ClusterDirectory,
+    storage: Storage,
+) -> Result<(), StartError> {
+    let mut folders = Vec::new();
+    if storage == Storage::Disk && settings.roles.own().next().is_some() {
+        let names = Vec::from_iter(settings.networks.iter().map(|network| network.name.as_str()));
+        folders = assign_folders(&directory.path().join(PARENT), &names)?;
+    }
+
+    settings.storage = None;
+    let mut folders = folders.into_iter();
+    for network in &mut settings.networks {
+        network.folder = folders.next();
+    }
+    Ok(())
 }
 
 /// Moves the parent into a network of its own on loopback. The name stays the same for one directory.

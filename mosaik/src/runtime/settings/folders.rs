@@ -47,7 +47,10 @@ impl Folder {
 /// The folders of these networks.
 ///
 /// A directory that has only ever held one network stays with it, even if the network is renamed.
-pub(super) fn assign(data_dir: &Path, networks: &[&str]) -> Result<Vec<Folder>, SettingsError> {
+pub(in crate::runtime) fn assign(
+    data_dir: &Path,
+    networks: &[&str],
+) -> Result<Vec<Folder>, SettingsError> {
     let names: Vec<_> = networks.iter().copied().map(folder_name).collect();
     let owner = read_owner(data_dir)?;
     let owned = match &owner {

@@ -22,7 +22,11 @@ use self::{
     env::{Env, or_else},
     networks::NetworkSettings,
 };
-pub(super) use self::{error::SettingsError, folders::Folder, unknown::unknown_variables};
+pub(super) use self::{
+    error::SettingsError,
+    folders::{Folder, assign as assign_folders},
+    unknown::unknown_variables,
+};
 use super::{
     flags::{ClusterMode, MosaikFlags},
     logging,
@@ -58,7 +62,7 @@ pub(crate) struct ProgramSettings {
     pub(crate) tags: Vec<Tag>,
     pub(crate) labels: Vec<Label>,
     pub(crate) offline: bool,
-    pub(crate) storage: Storage,
+    pub(crate) storage: Option<Storage>,
     key_source: KeySource,
     #[cfg(feature = "jwt")]
     policies: Vec<PolicyDocument>,
@@ -168,10 +172,8 @@ impl ProgramSettings {
                 None => env.flag("MOSAIK_OFFLINE")?.unwrap_or(program.offline),
             },
             storage: match flags.storage {
-                Some(storage) => storage,
-                None => env
-                    .value("MOSAIK_STORAGE", "kind of storage: memory or disk", parsed)?
-                    .unwrap_or_default(),
+                Some(storage) => Some(storage),
+                None => env.value("MOSAIK_STORAGE", "kind of storage: memory or disk", parsed)?,
             },
             upgrade: match flags.upgrade {
                 Some(upgrade) => upgrade,
@@ -270,7 +272,6 @@ impl ProgramSettings {
             .with_discovery(discovery)
             .with_roles(self.roles.clone())
             .in_local_cluster(self.is_local_node)
-            .with_storage(self.storage)
             .with_key_source(self.key_source.clone())
             .with_groups(groups::Config::builder().with_upgrade(self.upgrade))
             .with_inspection(self.inspection)
@@ -285,6 +286,9 @@ impl ProgramSettings {
         }
         if let Some(id) = &self.build_id {
             builder = builder.with_build_id(id);
+        }
+        if let Some(storage) = self.storage {
+            builder = builder.with_storage(storage);
         }
         if let Some(key) = self.group_key {
             builder = builder.with_group_key(key);

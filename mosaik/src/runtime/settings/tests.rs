@@ -289,7 +289,7 @@ fn variables_and_flags_accept_common_notations() {
             ["0.0.0.0:9000", "127.0.0.1:4701"].map(|text| text.parse().unwrap())
         );
         assert_eq!(settings.tags[1..], ["x", "y"].map(Tag::from));
-        assert_eq!((settings.offline, settings.storage), (true, Storage::Disk));
+        assert_eq!((settings.offline, settings.storage), (true, Some(Storage::Disk)));
         let groups = settings.builder(network).config().groups.clone().build().unwrap();
         assert_eq!(groups.upgrade, Upgrade::ByHand);
     }

@@ -12,7 +12,6 @@ use tokio::{
 use super::nodes::connected;
 use crate::{
     Network,
-    groups::Storage,
     id::NetworkId,
     network::NetworkBuilder,
     system::clock::{Clock, ClockScope},
@@ -110,7 +109,7 @@ impl Simulation {
     /// Like [`Self::builder`], for a node that keeps its groups on a simulated disk of its own; see
     /// [`DiskFaults`](super::DiskFaults).
     pub fn builder_with_disk(&self) -> NetworkBuilder {
-        self.builder().with_simulated_disk().with_storage(Storage::Disk)
+        self.builder().with_simulated_disk()
     }
 
     /// Like [`Self::nodes`], with [`Self::builder_with_disk`].

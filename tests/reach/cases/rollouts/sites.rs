@@ -93,8 +93,8 @@ impl Sites {
         if self.plan.kept != Kept::Nothing {
             flags.push(format!("--data-dir={}/data", host.temp_dir()));
         }
-        if self.plan.kept == Kept::Map {
-            flags.push("--storage=disk".into());
+        if self.plan.kept != Kept::Map {
+            flags.push("--storage=memory".into());
         }
         host.start("service", &flags)
     }

@@ -313,9 +313,14 @@ impl SettingsCheck<'_> {
         const CHECK: &str = "groups";
         let options = disagreements(self.members().flat_map(|(peer, member)| {
             let value =
-                |option| member.declaration.options.get(option).map_or("none", String::as_str);
+                move |option| member.declaration.options.get(option).map_or("none", String::as_str);
+            // A reader may keep its copy anywhere.
             MemberReport::AGREED_OPTIONS
-                .map(|option| ((member.declaration.id, option), value(option).to_owned(), peer))
+                .into_iter()
+                .filter(move |option| *option != "storage" || !member.is_observer)
+                .map(move |option| {
+                    ((member.declaration.id, option), value(option).to_owned(), peer)
+                })
         }));
 
         let mut findings = Vec::new();

@@ -110,6 +110,10 @@ impl Display for Mismatch {
 
         f.write_str(match *field {
             Self::PROTOCOL => "; run neighbouring releases of mosaik on all members",
+            "storage" => {
+                "; a writer needs --data-dir for a group on disk, and with that, --storage memory \
+                 for a group in memory"
+            }
             "validators" => {
                 "; require the same ones in the same order (the order of a JWK set's keys counts \
                  too, unless it is loaded with `JwkSet::from_json_unordered`)"
@@ -268,6 +272,11 @@ impl Hello {
         };
         if agreements.iter().all(may_change) && (self.has_group() || theirs.has_group()) {
             agreements[1].quorum = agreements[0].quorum.clone();
+        }
+
+        // An observer's copy counts for no majority, wherever it is kept.
+        if self.observer || theirs.observer {
+            agreements[1].storage = agreements[0].storage.clone();
         }
 
         let dry_runs = || self.dry_runs.iter().chain(&theirs.dry_runs).flatten();

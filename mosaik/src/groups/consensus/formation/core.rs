@@ -188,6 +188,11 @@ impl Formation {
         self.peers.refused = refused;
     }
 
+    /// Sets the storage of the voters, from which an observer's own may differ.
+    pub(crate) fn set_on_disk(&mut self, is_on_disk: bool) {
+        self.config.is_on_disk = is_on_disk;
+    }
+
     pub(crate) fn set_barred(&mut self, is_barred: bool) {
         self.config.is_barred = is_barred;
     }

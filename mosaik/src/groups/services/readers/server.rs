@@ -184,10 +184,9 @@ async fn start(
     theirs: &Agreement,
     covering: Option<EntryPosition>,
 ) -> Option<TailResponse> {
-    if agreement(core.config())
-        .differs_from(theirs)
-        .is_some_and(|mismatch| !mismatch.is_of_format())
-    {
+    // A reader that tails stores nothing.
+    let ours = Agreement { storage: theirs.storage.clone(), ..agreement(core.config()) };
+    if ours.differs_from(theirs).is_some_and(|mismatch| !mismatch.is_of_format()) {
         return Some(TailResponse::Mismatch);
     }
 

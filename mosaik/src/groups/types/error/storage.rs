@@ -21,7 +21,8 @@ pub enum StorageError {
     /// [confidential](crate::network::NetworkBuilder::confidential).
     #[error(
         "a group in a trust zone cannot be stored on disk, unless the node is confidential: \
-        give #[mosaik::main] a `storage_key`, or keep the group in memory"
+        give #[mosaik::main] a `storage_key`, or keep the group in memory by --storage memory or \
+        `storage = \"memory\"`"
     )]
     InTrustZone,
     /// The operating system refused an operation, or a write hangs ([`io::ErrorKind::TimedOut`]). A
