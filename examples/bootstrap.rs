@@ -1,6 +1,7 @@
 //! A long-lived bootstrap node with a stable id.
 //!
 //! ```sh
+//! export MOSAIK_NETWORK_SECRET_FILE=secret    # all nodes need it to reach other machines
 //! cargo run --example bootstrap -- --bind 0.0.0.0:4700
 //! cargo run --example bootstrap -- --bind 0.0.0.0:4700 --network a --network b --network c
 //! ```
@@ -19,7 +20,7 @@ use tokio::sync::broadcast::error::RecvError;
 
 #[mosaik::main("mosaik-examples", offline = true, tags = ["bootstrap"], data_dir = data_dir())]
 async fn main(networks: Vec<Network>) -> anyhow::Result<()> {
-    println!("Other nodes join with the flags for their network:");
+    println!("Other nodes join with the same --network, and its flag below:");
     networks.iter().for_each(print_flags);
     println!("\nFor example: cargo run --example group-chat -- --nickname Alice --network ..");
 
@@ -34,9 +35,9 @@ fn print_flags(network: &Network) {
     let addresses: Vec<String> = local.addr().ip_addrs().map(ToString::to_string).collect();
 
     println!("\nNetwork `{name}`: node {}, listening on {}.", local.id(), addresses.join(", "));
-    println!("  --network {name} --bootstrap {}", local.ticket());
+    println!("  --bootstrap {}", local.ticket());
     println!("or, by host name and port:");
-    println!("  --network {name} --bootstrap {}@HOST:PORT", local.id());
+    println!("  --bootstrap {}@HOST:PORT", local.id());
 }
 
 /// Logs joining and leaving peers until the node shuts down.

@@ -22,7 +22,7 @@ impl Counter {
     }
 }
 
-#[mosaik::main("getting-started", offline = true)]
+#[mosaik::main("getting-started")]
 async fn main(network: Network) {
     let counter = network.join::<Counter>().with_timeout(Duration::from_secs(5));
     println!("waiting for the other members");

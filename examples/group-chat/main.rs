@@ -7,8 +7,9 @@
 //! cargo run --example group-chat -- --nickname Bob
 //! ```
 //!
-//! On another machine, pass `--bootstrap` with the ticket of any node: the one that `/ticket`
-//! prints, or that of `cargo run --example bootstrap`.
+//! For several machines, give all the same `MOSAIK_NETWORK_SECRET`. Beyond one LAN, also pass
+//! `--bootstrap` with the ticket of any node: the one that `/ticket` prints, or that of
+//! `cargo run --example bootstrap`.
 //!
 //! Each room is a stream that every member both produces and consumes. A node retains its last
 //! posts, so late joiners see recent history. The member list is the set of connected producers.

@@ -279,6 +279,7 @@ pub fn pipeline(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `tags = ["matcher", TAG]` | what the node is tagged with |
 /// | `labels = ["zone=eu", ("rack", rack())]` | what it shows in plain text |
 /// | `offline = true` | uses no service on the internet unless `--offline=false` says otherwise |
+/// | `open = true` | reaches other machines although the network has no secret or random id, unless `--open=false` says otherwise. Anyone who guesses the name can then join |
 /// | `data_dir = path()` | where the node keeps its key unless `--data-dir` says otherwise: a path or an `Option` of one |
 /// | `log = "warn"` | what is logged unless `-v`, `MOSAIK_LOG` or `RUST_LOG` says otherwise; else `info` |
 /// | `worker_threads = 4`, `flavor = "current_thread"` | as in `#[tokio::main]` |

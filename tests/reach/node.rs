@@ -131,7 +131,7 @@ async fn double(number: u64) -> u64 {
 }
 
 /// Executes commands from stdin until it is closed.
-#[mosaik::main("reach")]
+#[mosaik::main("reach", open = true)]
 pub async fn main(network: Network) -> anyhow::Result<()> {
     println!("{}", network.local().ticket());
     let mut lines = BufReader::new(tokio::io::stdin()).lines();

@@ -14,7 +14,7 @@ async fn echo(number: u64) -> u64 {
     number
 }
 
-#[mosaik::main("service")]
+#[mosaik::main("service", open = true)]
 pub async fn main(network: Network) -> anyhow::Result<()> {
     if network.discovery().me().tags().contains(&mosaik::tag!("bootstrap")) {
         return std::future::pending().await;

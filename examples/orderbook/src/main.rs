@@ -136,8 +136,8 @@ async fn trade(network: Network) -> anyhow::Result<()> {
 
 async fn view(network: Network, args: Args) {
     if args.command.is_none() {
-        let command = format!("cargo run -p orderbook -- trade --network {}", network.name());
-        println!("To trade, run in another terminal: {command}\n");
+        let command = "cargo run -p orderbook -- trade";
+        println!("To trade, run in another terminal, with the same --network: {command}\n");
     }
     view::show(&network).await;
 }

@@ -84,6 +84,7 @@ fn program(model: &Model) -> TokenStream {
     let threads = model.worker_threads.iter();
     let current_thread = model.current_thread.then(|| quote!(.current_thread()));
     let offline = model.offline.iter();
+    let open = model.open.iter();
     let data_dir = model.data_dir.iter();
     let log = model.log.iter();
     let storage_key = model.storage_key.iter();
@@ -103,6 +104,7 @@ fn program(model: &Model) -> TokenStream {
             #(.tag(#tags))*
             #(.label(#labels))*
             #(.offline(#offline))*
+            #(.open(#open))*
             #(.data_dir(#data_dir))*
             #(.log(#log))*
             #(.storage_key(#storage_key))*

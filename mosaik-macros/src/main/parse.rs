@@ -20,6 +20,7 @@ const LABELS: &str = "labels = [\"zone=eu\"]";
 const FLAVOR: &str = "flavor = \"current_thread\"";
 const DATA_DIR: &str = "data_dir = path()";
 const OFFLINE: &str = "offline = true";
+const OPEN: &str = "open = true";
 const LOG: &str = "log = \"warn\"";
 const WORKER_THREADS: &str = "worker_threads = 4";
 
@@ -32,6 +33,7 @@ const SPEC: Spec = Spec {
         Key::expr("tags", TAGS),
         Key::expr("labels", LABELS),
         Key::expr("offline", OFFLINE),
+        Key::expr("open", OPEN),
         Key::expr("data_dir", DATA_DIR),
         Key::expr("log", LOG),
         Key::names("roles", ROLES),
@@ -49,6 +51,7 @@ pub(super) struct Input {
     pub(super) tags: Vec<Expr>,
     pub(super) labels: Vec<Expr>,
     pub(super) offline: Option<bool>,
+    pub(super) open: Option<bool>,
     pub(super) data_dir: Option<Expr>,
     pub(super) log: Option<LitStr>,
     pub(super) roles: Vec<(Ident, Option<Expr>)>,
@@ -78,6 +81,7 @@ pub(super) fn parse(
     let tags = list("tags", TAGS);
     let labels = list("labels", LABELS);
     let offline = options.expr("offline").and_then(|expr| values::boolean(expr, "offline", errors));
+    let open = options.expr("open").and_then(|expr| values::boolean(expr, "open", errors));
     let log = options.expr("log").and_then(|expr| values::text(expr, LOG, errors).cloned());
 
     if let Some(key) = options.key("roles")
@@ -99,6 +103,7 @@ pub(super) fn parse(
         tags,
         labels,
         offline,
+        open,
         data_dir: options.expr("data_dir").cloned(),
         log,
         roles: options.names("roles").cloned().collect(),

@@ -86,6 +86,9 @@ pub struct Config {
     ///
     /// [`Catalog::peers`]: super::Catalog::peers
     pub max_rtt: Option<Duration>,
+    /// True if the node stays on its machine, because its network is unguarded.
+    #[serde(skip)]
+    pub(crate) is_confined: bool,
 }
 
 impl Default for Config {
@@ -110,6 +113,7 @@ impl Default for Config {
             dht_nodes: Vec::new(),
             rtt_probe_interval: Duration::from_secs(30),
             max_rtt: None,
+            is_confined: false,
         }
     }
 }

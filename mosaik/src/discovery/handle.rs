@@ -78,6 +78,11 @@ impl Discovery {
         self.tasks.until_cancelled(join_all(dials.collect::<Vec<_>>())).await;
     }
 
+    /// Returns true if the node stays on its machine, because its network is unguarded.
+    pub(crate) fn is_confined(&self) -> bool {
+        self.config.is_confined
+    }
+
     /// Returns the network's name in logs.
     pub(crate) fn network_name(&self) -> &str {
         &self.network_name

@@ -9,6 +9,7 @@
 
 mod admission;
 mod beat;
+pub(crate) mod beyond_loopback;
 mod bootstrap;
 mod catalog;
 mod config;

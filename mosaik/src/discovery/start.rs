@@ -171,7 +171,9 @@ pub(super) fn run_sources(
 ) {
     let local = reach.book.local.clone().map(|directory| LocalSource::new(directory, random));
     let bootstrap = BootstrapSource::new(config, random.clone());
-    let remembered = options.data_dir.map(|path| RememberedSource::open(path, &reach.search));
+    let remembered = options
+        .data_dir
+        .map(|path| RememberedSource::open(path, &reach.search, config.is_confined));
 
     if options.awaits_bootstrap {
         let names = bootstrap.iter().flat_map(BootstrapSource::node_names);

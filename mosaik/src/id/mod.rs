@@ -16,6 +16,9 @@ use std::{
 
 use crate::util::{fmt::Short, hex::array_from_hex};
 
+/// The number of bytes at the end of a random id that are a checksum of the others.
+const CHECKSUM_BYTES: usize = 4;
+
 /// A 32-byte blake3 digest that names something: a network, a stream, a tag, an application's own
 /// thing.
 ///
@@ -138,9 +141,26 @@ impl UniqueId {
         Self::from_hasher(&hasher)
     }
 
-    /// 32 bytes from the operating system's randomness.
+    /// Returns an id that nobody can guess: 28 bytes from the operating system's randomness, and their checksum.
+    ///
+    /// By the checksum a node knows that such an id [guards its network](crate::guide::networks#who-can-join),
+    /// also after it was printed and read again.
     pub fn random() -> Self {
-        Self::from_bytes(rand::random())
+        Self::from_bytes(rand::random()).with_checksum()
+    }
+
+    /// Returns true if the id comes from [`random`](Self::random), and was not mistyped.
+    pub(crate) fn is_random(&self) -> bool {
+        *self == self.with_checksum()
+    }
+
+    /// Replaces the last bytes by the checksum of the others. Users keep such ids, so it never changes.
+    fn with_checksum(self) -> Self {
+        let mut bytes = *self.as_bytes();
+        let (random, checksum) = bytes.split_at_mut(32 - CHECKSUM_BYTES);
+        let digest = blake3::derive_key("mosaik 2027-01 checksum of a random id", random);
+        checksum.copy_from_slice(&digest[..CHECKSUM_BYTES]);
+        Self::from_bytes(bytes)
     }
 
     /// An id that follows from this one and `info`: `blake3(self ‖ info)`.

@@ -81,6 +81,27 @@ fn comparisons_and_conversions_of_the_published_api_compile() {
 }
 
 #[test]
+fn random_id_is_recognised_after_printing_and_not_after_a_typo() {
+    let printed = UniqueId::random().to_string();
+    assert!(UniqueId::from(printed.to_uppercase()).is_random());
+
+    for at in 0..printed.len() {
+        let mut mistyped = printed.clone();
+        mistyped.replace_range(at..=at, if printed[at..].starts_with('0') { "1" } else { "0" });
+        assert!(!UniqueId::from(mistyped).is_random(), "digit {at}");
+    }
+    for id in [UniqueId::zero(), UniqueId::from("my-app"), UniqueId::from(HEX)] {
+        assert!(!id.is_random(), "{id}");
+    }
+}
+
+#[test]
+fn checksum_of_random_ids_never_changes() {
+    let id = UniqueId::from(HEX).with_checksum();
+    assert_eq!(id.to_string(), "00112233445566778899aabbccddeeff00112233445566778899aabbbe1e0bc4");
+}
+
+#[test]
 fn serde_is_strict_hex_in_text_and_raw_bytes_in_binary() {
     let id = UniqueId::from("x");
     assert_eq!(postcard::to_vec(&id).unwrap(), id.as_bytes());

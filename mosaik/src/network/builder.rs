@@ -38,7 +38,8 @@ pub struct NetworkBuilder {
 }
 
 impl NetworkBuilder {
-    /// The network to take part in: a name, or an id. Must be set.
+    /// The network to take part in: a name, or an id. Must be set. An id from [`NetworkId::random`] guards
+    /// the network as a [secret](Self::secret) does.
     pub fn with_network_id(mut self, id: impl Into<NetworkId>) -> Self {
         let id = id.into();
         self.name = Some(id.name().into());
@@ -69,12 +70,20 @@ impl NetworkBuilder {
 
     /// Sets a secret that all nodes of the network share, so that the name alone admits no peer.
     ///
-    /// The network's id becomes `blake3(id ‖ secret)`. Without a secret, anyone who guesses the
-    /// name can join. Use at least 16 random bytes: anyone who knows the name can test guesses.
+    /// The network's id becomes `blake3(id ‖ secret)`. Use at least 16 random bytes: anyone who knows the
+    /// name can test guesses. [`build`](Self::build) refuses an empty secret.
     ///
     /// A node accepts at most 16 KiB from a peer until the peer proves that it knows the network's id.
     pub fn secret(mut self, secret: impl AsRef<[u8]>) -> Self {
         self.secret = Some(secret.as_ref().to_vec());
+        self
+    }
+
+    /// Lets the node reach other machines although its network has no secret, tickets or random id, so that
+    /// **anyone who guesses the name can join.** Default: such a node
+    /// [stays on its machine](crate::guide::networks#who-can-join).
+    pub fn open(mut self) -> Self {
+        self.config.open = true;
         self
     }
 
@@ -123,10 +132,11 @@ impl NetworkBuilder {
     /// that knows it.
     ///
     /// ```
-    /// # fn example(relay: mosaik::iroh::RelayUrl) {
+    /// # fn example(secret: &str, relay: mosaik::iroh::RelayUrl) {
     /// use mosaik::{Network, iroh::RelayMode, network::AddressServices};
     ///
     /// let builder = Network::builder("my-app")
+    ///     .secret(secret)
     ///     .with_relay_mode(RelayMode::custom([relay]))
     ///     .with_address_services(AddressServices::Disabled);
     /// # }
@@ -143,10 +153,10 @@ impl NetworkBuilder {
     /// [`offline`](Self::offline) turn it off.
     ///
     /// ```
-    /// # fn example() -> Result<(), mosaik::network::AddressServerError> {
+    /// # fn example(secret: &str) -> Result<(), mosaik::network::AddressServerError> {
     /// # use mosaik::Network;
     /// let server = "https://addresses.example.org/pkarr".parse()?;
-    /// let builder = Network::builder("my-app").with_address_server(server);
+    /// let builder = Network::builder("my-app").secret(secret).with_address_server(server);
     /// # Ok(())
     /// # }
     /// ```
@@ -156,7 +166,8 @@ impl NetworkBuilder {
     }
 
     /// Sets the listen addresses: one port for each IP address, or for a whole family (`0.0.0.0`,
-    /// `[::]`). Default: all interfaces, a random port.
+    /// `[::]`). Default: a random port on all interfaces, or on loopback if the network is
+    /// [unguarded](crate::guide::networks#who-can-join).
     pub fn with_addresses(mut self, addresses: impl Into<BTreeSet<SocketAddr>>) -> Self {
         self.config.addresses = addresses.into();
         self

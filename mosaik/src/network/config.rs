@@ -35,7 +35,9 @@ pub struct NetworkConfig {
     pub address_servers: Vec<AddressServer>,
     /// No relays, no address services, nothing that needs the internet. Default false.
     pub offline: bool,
-    /// The listen addresses. Default: all interfaces, a random port.
+    /// True if the node reaches other machines even if its network is unguarded. Default false.
+    pub open: bool,
+    /// The listen addresses. Default: a random port on all interfaces, or on loopback if the network is unguarded.
     pub addresses: BTreeSet<SocketAddr>,
     /// Addresses at which others reach this node, beside those that it finds itself.
     pub advertise: BTreeSet<SocketAddr>,
@@ -92,6 +94,7 @@ impl Default for NetworkConfig {
             address_services: AddressServices::Default,
             address_servers: Vec::new(),
             offline: false,
+            open: false,
             addresses: BTreeSet::new(),
             advertise: BTreeSet::new(),
             secret_key: None,

@@ -9,6 +9,10 @@ use crate::{
     transport::{self, BindError},
 };
 
+/// The ways from an unguarded network to other machines.
+pub(super) const GUARD_ADVICE: &str = "give all nodes a secret (--network-secret-file, `secret(..)`), or an \
+    id from `mosaik new-id` as the network's name. --open (MOSAIK_OPEN=true, `open()`) lets anyone in";
+
 /// An error that stops a node or prevents its start. A failed start leaves nothing running.
 #[derive(Debug, Error)]
 #[non_exhaustive]
@@ -16,6 +20,36 @@ pub enum Error {
     /// No network was named: call `with_network_id`, or begin with `Network::builder(id)`.
     #[error("the network has no name: call with_network_id")]
     MissingNetworkId,
+    /// A secret or key is empty, as when its variable or file has got lost.
+    #[error("{setting} is empty, and would keep nobody out: give it at least 16 random bytes")]
+    #[non_exhaustive]
+    EmptySecret {
+        /// The secret or key, in words.
+        setting: &'static str,
+    },
+    /// A setting involves other machines, and the network is [unguarded](crate::guide::networks#who-can-join).
+    #[error(
+        "the node does not {action}, since anyone could join its network by name: {GUARD_ADVICE}"
+    )]
+    #[non_exhaustive]
+    Unguarded {
+        /// What the setting asks for, in words.
+        action: String,
+    },
+    /// The data directory remembers peers on other machines, and the network is
+    /// [unguarded](crate::guide::networks#who-can-join). The node would start without them.
+    #[error(
+        "this node had a peer at {peer}, and would start alone, since it stays on this machine while its \
+         network has only a name: give it the secret that it had, or pass --open (MOSAIK_OPEN=true, \
+         `open()`). If those peers are gone for good, delete {}", path.display()
+    )]
+    #[non_exhaustive]
+    UnguardedPeers {
+        /// The address of one such peer.
+        peer: String,
+        /// The file that remembers it.
+        path: PathBuf,
+    },
     /// The node's socket could not be bound.
     #[error(transparent)]
     Bind(#[from] BindError),

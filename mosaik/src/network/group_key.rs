@@ -1,7 +1,5 @@
 //! Opens groups under the node's key, so that a program has none in its code.
 
-use std::sync::Once;
-
 use super::{Network, NetworkConfig};
 use crate::{
     groups::{ClientOf, Configure, Connect, GroupKey, GroupReaderOf, Observe},
@@ -11,33 +9,18 @@ use crate::{
 
 /// The text of the key that a node without a group key and a secret uses. It is part of the ids of stored
 /// groups, and so never changes.
-pub(crate) const PUBLIC_GROUP_KEY: &str = "public";
+const PUBLIC_GROUP_KEY: &str = "public";
 
-pub(super) struct NodeGroupKey {
-    /// `None` if the node is to warn of the public one.
-    key: Option<GroupKey>,
-    warned: Once,
-}
-
-impl NodeGroupKey {
-    /// A secret gives the key that its text would as a group key, so an operator can keep the groups when the
-    /// secret changes. A rotated secret gives none, since the groups that it was added to have theirs.
-    pub(super) fn new(config: &NetworkConfig, network_secret: Option<&[u8]>) -> Self {
-        let of_secret = network_secret.filter(|secret| !secret.is_empty()).map(|secret| {
-            GroupKey::new(str::from_utf8(secret).map_or(Digest::hash(secret), Digest::from_secret))
-        });
-        let guarded = config.rotated_secrets.map(|_| public_key());
-        Self { key: config.group_key.or(of_secret).or(guarded), warned: Once::new() }
+/// Returns the node's key. A secret gives the key that its text would as a group key, so an operator can keep
+/// the groups when the secret changes. A rotated secret gives none, since the groups that it was added to
+/// have theirs.
+pub(super) fn node_key(config: &NetworkConfig, network_secret: Option<&[u8]>) -> GroupKey {
+    if let Some(key) = config.group_key {
+        return key;
     }
 
-    /// Returns the key, without the warning.
-    pub(super) fn get(&self) -> GroupKey {
-        self.key.unwrap_or_else(public_key)
-    }
-}
-
-fn public_key() -> GroupKey {
-    GroupKey::new(Digest::from_secret(PUBLIC_GROUP_KEY))
+    let secret = network_secret.unwrap_or(PUBLIC_GROUP_KEY.as_bytes());
+    GroupKey::new(str::from_utf8(secret).map_or(Digest::hash(secret), Digest::from_secret))
 }
 
 impl Network {
@@ -47,21 +30,13 @@ impl Network {
     /// 1. the key of [`with_group_key`](super::NetworkBuilder::with_group_key), which `#[mosaik::main]` reads
     ///    from `--group-key-file` or `MOSAIK_GROUP_KEY`;
     /// 2. the network's [secret](super::NetworkBuilder::secret);
-    /// 3. the key `public`, which keeps nobody out. The node warns of that once.
+    /// 3. the key `public`, which admits every node of the network.
     ///
     /// A key names its groups. If you add or change the secret, give the previous key as the group key to keep
     /// them. A node founds no group whose name its data directory holds under another key.
     #[must_use]
     pub fn group_key(&self) -> GroupKey {
-        self.group_key.key.unwrap_or_else(|| {
-            self.group_key.warned.call_once(|| {
-                tracing::warn!(
-                    "groups use the key `{PUBLIC_GROUP_KEY}`, so any node of this network can join them; \
-                     before they hold data, give all nodes a network secret or a group key"
-                );
-            });
-            public_key()
-        })
+        self.group_key
     }
 
     /// Joins the group of a `#[group_state]` as a member, under the node's [key](Self::group_key).

@@ -1,5 +1,6 @@
 //! The entry point: a running node, which gives access to all subsystems.
 
+mod access;
 mod admission;
 pub(crate) mod build_id;
 mod builder;
@@ -47,7 +48,6 @@ pub use self::{
 #[cfg(feature = "main")]
 pub(crate) use self::{
     confidential::{FetchError, KeySource},
-    group_key::PUBLIC_GROUP_KEY,
     identity::{read_key_file, refuse_links},
 };
 use crate::{
@@ -68,9 +68,10 @@ pub use crate::{
 
 /// A node's membership in one network.
 ///
-/// Nodes that are built with the same name find each other without any configuration: on one machine
-/// and one LAN at once, over the internet through the DHT, and anywhere through a bootstrap node. A node
-/// that takes part in several networks has one `Network`, and one socket, for each.
+/// Nodes that are built with the same name find each other on one machine without any configuration. With a
+/// [secret or a random id](crate::guide::networks#who-can-join) they also do on one LAN, over the internet
+/// through the DHT, and anywhere through a bootstrap node. A node that takes part in several networks has one
+/// `Network`, and one socket, for each.
 ///
 /// Clones share the node, so a task can own one. Dropping the last ends everything that was created from the
 /// node, and tells the other nodes; [`Network::shutdown`] does the same for all clones, and waits until that is
@@ -93,7 +94,7 @@ pub use crate::{
 #[derive(Clone)]
 pub struct Network {
     leave_guard: Arc<goodbye::LeaveGuard>,
-    group_key: Arc<group_key::NodeGroupKey>,
+    group_key: crate::groups::GroupKey,
     name: Arc<str>,
     local: LocalNode,
     discovery: Discovery,
@@ -145,6 +146,13 @@ impl Network {
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
+    }
+
+    /// Returns true if the node stays on its machine, because its network is
+    /// [unguarded](crate::guide::networks#who-can-join).
+    #[must_use]
+    pub fn is_confined(&self) -> bool {
+        self.discovery.is_confined()
     }
 
     /// This node: its id, addresses and key.

@@ -6,12 +6,13 @@ use iroh::SecretKey;
 
 use super::{
     Network, NetworkBuilder,
+    access::{self, NetworkAccess},
     admission::{NetworkAdmission, TicketGate, watch_gate},
     build_id,
     config::NetworkConfig,
-    error::Error,
+    error::{Error, GUARD_ADVICE},
     goodbye::{Goodbye, LeaveGuard},
-    group_key::NodeGroupKey,
+    group_key::node_key,
     identity::{DataDir, refuse_links},
     local::LocalNode,
     rotations::RotationRecord,
@@ -44,19 +45,24 @@ use crate::{
 /// Starts the node that `builder` describes; see [`NetworkBuilder::build`].
 pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
     let restart = builder.sim.is_some().then(|| NetworkBuilder { sim: None, ..builder.clone() });
-    let NetworkBuilder { config, name, secret, sim, is_unsampled, is_managed, .. } =
+    let NetworkBuilder { mut config, name, secret, sim, is_unsampled, is_managed, .. } =
         builder.clone();
     let name = name.unwrap_or_default();
-    let is_secret = check_secret(secret.as_deref());
-    let is_private = is_secret || config.rotated_secrets.is_some();
+    let access = NetworkAccess::of(&config, secret.as_deref())?;
+    let is_private = access.is_guarded();
+    let is_confined = access == NetworkAccess::Unguarded && sim.is_none();
     let sim = sim.map(SimulatedNode::for_start);
 
     // Check the settings before anything is locked or bound.
     let (network_id, keyring) = network_id_and_keyring(&config, secret.as_deref())?;
     check_advertised(&config)?;
-    let discovery_config = discovery_config(&config, sim.is_some())?;
-    let group_key = NodeGroupKey::new(&config, secret.as_deref());
-    let settings = SubsystemSettings::resolve(&config, group_key.get(), sim.is_some()).await?;
+    let mut discovery_config = discovery_config(&config, sim.is_some())?;
+    if is_confined {
+        access::confine(&mut config, &mut discovery_config)?;
+        config.data_dir.as_deref().map_or(Ok(()), access::refuse_remembered_peers)?;
+    }
+    let group_key = node_key(&config, secret.as_deref());
+    let settings = SubsystemSettings::resolve(&config, group_key, sim.is_some()).await?;
 
     // Lock the data directory, and read what earlier runs have left in it.
     let encryption = builder.encryption().await?;
@@ -117,10 +123,10 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
     let sim = sim.zip(restart).map(|(sim, builder)| sim.built_by(builder));
 
     let local = LocalNode::new(network_id, node.secret_key, transport);
-    log_start(&local, &name, &ways, is_secret, is_private);
+    log_start(&local, &name, &ways, access, is_confined);
     Ok(Network {
         leave_guard: Arc::new(leave),
-        group_key: Arc::new(group_key),
+        group_key,
         #[cfg(feature = "tee")]
         tee,
         name,
@@ -141,15 +147,6 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
         #[cfg(feature = "prometheus")]
         prometheus_addr,
     })
-}
-
-/// Returns true if the network has a secret, and warns of an empty one.
-fn check_secret(secret: Option<&[u8]>) -> bool {
-    let Some(secret) = secret else { return false };
-    if secret.is_empty() {
-        tracing::warn!("the network's secret is empty, and keeps nobody out: give it a value");
-    }
-    !secret.is_empty()
 }
 
 /// Derives the network's id from its name and secret, and the keys that admit peers to it.
@@ -595,19 +592,23 @@ fn log_start(
     local: &LocalNode,
     network_name: &str,
     ways: &DiscoveryMethods,
-    is_secret: bool,
-    is_private: bool,
+    access: NetworkAccess,
+    is_confined: bool,
 ) {
     tracing::info!(
         "node {} is up in \"{network_name}\" ({}, fingerprint {}), {}; others are found \
          {ways}",
         local.id().fmt_short(),
-        if is_secret { "with a secret" } else { "no secret" },
+        access.summary(),
         local.network_id().fmt_short(),
         AddressSummary(&local.addr()),
     );
 
-    if ways.by_public_dht && !is_private {
+    if is_confined {
+        tracing::info!(
+            "the node stays on this machine, since a name is no secret. To reach others, {GUARD_ADVICE}"
+        );
+    } else if ways.by_public_dht && !access.is_guarded() {
         tracing::info!(
             "anyone who guesses the name \"{network_name}\" can join from anywhere: give the \
              network a secret, or turn the DHT off"

@@ -27,7 +27,7 @@ use crate::{
 #[derive(clap::Args, Debug, Clone, Default, PartialEq, Eq)]
 #[command(next_help_heading = "Network")]
 pub(crate) struct MosaikFlags {
-    /// Name of the network to join [env: MOSAIK_NETWORK]
+    /// Name of the network to join, or its id from `mosaik new-id` [env: MOSAIK_NETWORK]
     #[arg(long, id = "mosaik-network", value_name = "NAME", action = ArgAction::Set)]
     pub(crate) network: Vec<String>,
 
@@ -123,6 +123,19 @@ pub(crate) struct MosaikFlags {
         default_missing_value = "true"
     )]
     pub(crate) offline: Option<bool>,
+
+    /// Reach other machines although the network has no secret, tickets or random id, so that anyone
+    /// who guesses its name can join [env: MOSAIK_OPEN=true]
+    #[arg(
+        long,
+        id = "mosaik-open",
+        value_name = "BOOL",
+        value_parser = switch,
+        num_args = 0..=1,
+        require_equals = true,
+        default_missing_value = "true"
+    )]
+    pub(crate) open: Option<bool>,
 
     /// Relay for nodes that cannot reach each other directly, in place of those of iroh; may be
     /// repeated; `none` for no relays [env: MOSAIK_RELAY, separated by commas]

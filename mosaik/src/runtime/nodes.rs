@@ -39,7 +39,7 @@ pub(super) async fn start(mut settings: ProgramSettings) -> Result<Vec<Network>,
 
         if let Err(source) = started {
             leave(&networks).await;
-            return Err(NodeStartError { network: own.name, source });
+            return Err(NodeStartError { network: own.shown_name(), source });
         }
     }
     Ok(networks)

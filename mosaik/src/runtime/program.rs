@@ -19,6 +19,7 @@ pub struct Program {
     pub(super) worker_threads: Option<usize>,
     pub(super) current_thread: bool,
     pub(super) offline: bool,
+    pub(super) open: bool,
     pub(super) data_dir: Option<PathBuf>,
     pub(super) log: Option<&'static str>,
     /// It is set if the program's nodes are confidential.
@@ -36,6 +37,7 @@ impl Program {
             worker_threads: None,
             current_thread: false,
             offline: false,
+            open: false,
             data_dir: None,
             log: None,
             storage_key: None,
@@ -74,6 +76,13 @@ impl Program {
     #[must_use]
     pub fn offline(mut self, offline: bool) -> Self {
         self.offline = offline;
+        self
+    }
+
+    /// Lets an unguarded node reach other machines if true. A flag or the environment overrides it.
+    #[must_use]
+    pub fn open(mut self, open: bool) -> Self {
+        self.open = open;
         self
     }
 

@@ -81,6 +81,10 @@ impl PeerAbsenceLog {
         let remedy = match nodes {
             // A peer has connected before, so the configuration is right.
             _ if since != "yet" => "",
+            0 if discovery.is_confined() => {
+                ": the others need the same network name, and for other machines all need a secret or an id \
+                 from `mosaik new-id`"
+            }
             0 => {
                 ": the others need the same network name and secret, and `--bootstrap` where neither the LAN nor \
                  the DHT connects them"

@@ -174,7 +174,7 @@ async fn one_reachable_bootstrap_node_is_enough() {
         .with_bootstrap(alive.local().ticket());
     let mut nodes = vec![alive];
     for _ in 0..2 {
-        nodes.push(lone(&name).with_discovery(discovery.clone()).build().await.unwrap());
+        nodes.push(lone(&name).open().with_discovery(discovery.clone()).build().await.unwrap());
     }
     let took = until_all_know_all(&nodes).await;
     println!("past dead bootstrap nodes, 3 nodes converged in {took:?}");

@@ -9,7 +9,7 @@ use std::{
 
 use mainline::Testnet;
 use mosaik::{
-    Network, SecretKey,
+    Network, NetworkId, SecretKey,
     iroh::RelayMode,
     network::{AddressServices, NetworkBuilder},
 };
@@ -23,8 +23,13 @@ async fn dht(nodes: usize) -> Testnet {
     tokio::task::spawn_blocking(build).await.unwrap().unwrap()
 }
 
-/// A node on loopback that could use the internet, and has nothing to use there.
+/// A node of an open network, as [`unopened`] has it.
 fn online(name: &str) -> NetworkBuilder {
+    unopened(name).open()
+}
+
+/// A node on loopback that could use the internet, and has nothing to use there.
+fn unopened(name: &str) -> NetworkBuilder {
     mosaik_tests::trace();
     Network::builder(name)
         .bind(SocketAddr::from(([127, 0, 0, 1], 0)))
@@ -68,6 +73,17 @@ async fn together(count: usize, limit: Duration) {
         }
         keys[0] = key();
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nodes_with_only_a_random_id_find_each_other() {
+    let (id, dht) = (NetworkId::random().to_string(), dht(5).await);
+    let mut nodes = Vec::new();
+    for _ in 0..3 {
+        let node = unopened(&id).with_discovery(alone().with_dht_nodes(&dht.bootstrap));
+        nodes.push(node.build().await.unwrap());
+    }
+    until_all_know_all(&nodes, secs(30)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -10,7 +10,7 @@ mod several {
     #[mosaik::main("my-app")]
     async fn main(networks: Vec<Network>) {
         for network in &networks {
-            println!("--network {} --bootstrap {}", network.name(), network.local().ticket());
+            println!("{}: --bootstrap {}", network.name(), network.local().ticket());
         }
         mosaik::futures::future::join_all(networks.iter().map(Network::closed)).await;
     }

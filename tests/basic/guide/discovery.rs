@@ -6,9 +6,10 @@ mod bootstrap {
         discovery::{Config, NodeTicket},
     };
 
-    async fn example(ticket: &str) -> anyhow::Result<()> {
+    async fn example(ticket: &str, secret: &str) -> anyhow::Result<()> {
         let entry: NodeTicket = ticket.parse()?;
         let network = Network::builder("my-app")
+            .secret(secret)
             .with_discovery(Config::builder().with_bootstrap(entry).with_tags("indoor"))
             .build()
             .await?;

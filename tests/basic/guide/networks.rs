@@ -21,6 +21,7 @@ mod servers {
 
     fn example() -> anyhow::Result<()> {
         let builder = Network::builder("my-app")
+            .secret("q8R0ZtJ3b1uE5yXw2KfNcA")
             .with_relay_mode(RelayMode::custom(["https://relay.example.org".parse()?]))
             .with_address_server("https://addresses.example.org/pkarr".parse()?);
         drop(builder);
@@ -33,6 +34,7 @@ mod relays {
 
     fn example() -> anyhow::Result<()> {
         let builder = Network::builder("my-app")
+            .secret("q8R0ZtJ3b1uE5yXw2KfNcA")
             .with_relay_mode(RelayMode::custom(["https://relay.example.org".parse()?]))
             .with_address_services(AddressServices::Disabled); // iroh's servers hear nothing of this node
         drop(builder);

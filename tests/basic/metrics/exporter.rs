@@ -48,7 +48,7 @@ async fn networks_share_an_address_until_the_last_one_leaves() {
 async fn network_that_fails_to_start_frees_its_address() {
     let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let outside = "203.0.113.7:1".parse().unwrap();
-    let failed = lone(&unique_name()).with_prometheus_addr(free).bind(outside).build().await;
+    let failed = lone(&unique_name()).open().with_prometheus_addr(free).bind(outside).build().await;
     assert!(matches!(failed, Err(Error::Bind(_))), "{failed:?}");
     drop(TcpListener::bind(free).expect("the port is free again"));
 }

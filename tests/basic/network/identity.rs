@@ -42,7 +42,7 @@ async fn network_must_be_named() {
 #[tokio::test]
 async fn advertised_address_is_part_of_the_ticket() {
     let outside = "203.0.113.7:4433".parse().unwrap();
-    let node = lone(&unique_name()).advertise(outside).build().await.unwrap();
+    let node = lone(&unique_name()).open().advertise(outside).build().await.unwrap();
     let ticket: NodeTicket = node.local().ticket().to_string().parse().unwrap();
     assert_eq!(ticket.address(), &node.local().addr());
     assert!(ticket.address().ip_addrs().any(|addr| *addr == outside));

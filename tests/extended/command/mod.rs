@@ -99,6 +99,34 @@ impl RunningCommand {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_id_guards_a_network_and_is_shown_by_its_first_digits() {
+    let printed = succeeds(&mut mosaik("new-id")).await;
+    let id = printed.trim();
+    assert_ne!(as_json(&mut mosaik("new-id")).await["id"].as_str().unwrap(), id);
+
+    let node = mosaik_tests::lone(id).build().await.unwrap();
+    assert!(!node.is_confined());
+    let findings = succeeds(&mut observing(id, &node, "doctor")).await;
+    assert!(findings.contains(&id[..10]) && !findings.contains(&id[..11]), "{findings}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn command_with_only_a_name_stays_on_its_machine_unless_it_is_open() {
+    let name = mosaik_tests::unique_name();
+    let alone = |words: &str| mosaik(&format!("{words} --network {name} --wait 100ms"));
+    fails(&mut alone("peers"), "no node was found on this machine").await;
+    fails(&mut alone("peers --bootstrap 203.0.113.7:4700"), "--open").await;
+    let (_, findings, _) = outcome(&mut alone("doctor")).await;
+    assert_has(&findings, &["skipped multicast without a secret", "skipped relay", "skipped dht"]);
+
+    let node = mosaik_tests::lone(&name).build().await.unwrap();
+    let advertising = || observing(&name, &node, "peers --advertise 203.0.113.7:4700");
+    fails(&mut advertising(), "--open").await;
+    succeeds(advertising().arg("--open")).await;
+    succeeds(advertising().env("MOSAIK_OPEN", "true")).await;
+}
+
 #[tokio::test]
 async fn help_and_usage_errors_need_no_network() {
     assert_has(&succeeds(&mut mosaik("completions bash")).await, &["step-down", "--network"]);

@@ -25,13 +25,9 @@ fn start(networks: &[String; 2], port: u16, directory: &Path) -> (Process, [Stri
     command.stderr(File::create(directory.join("log")).unwrap());
     let process = Process::start(&mut command).unwrap();
     let tickets = networks.each_ref().map(|network| {
-        let begin = format!("  --network {network} --bootstrap ");
-        loop {
-            let line = process.line_within(secs(30)).expect("it prints a line for each network");
-            if let Some(ticket) = line.strip_prefix(&begin) {
-                return ticket.to_owned();
-            }
-        }
+        let next_line = || process.line_within(secs(30)).expect("it prints each network");
+        while !next_line().starts_with(&format!("Network `{network}`")) {}
+        next_line().strip_prefix("  --bootstrap ").unwrap().to_owned()
     });
     (process, tickets)
 }

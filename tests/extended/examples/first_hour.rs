@@ -134,7 +134,7 @@ fn lone_node_logs_how_to_connect_and_stops_without_warnings() {
     let mut hour = Hour::new("nobody is there, and Ctrl-C");
     let mut alone = hour.start(&["greet"]);
     alone.await_log(&["is up in", "no secret", "on this machine"]);
-    alone.await_log(&["\"newcomer.greeting\" has no consumer yet (0 other nodes", "--bootstrap"]);
+    alone.await_log(&["\"newcomer.greeting\" has no consumer yet (0 other nodes", "new-id"]);
     alone.interrupt();
     alone.assert_no_warnings();
 }

@@ -86,6 +86,8 @@ impl Deployment {
         let roles = self.roles[node];
         let mut command = Command::new(if roles.contains("source") { NODE } else { &self.server });
         command.env("ROLES", roles).args(["--network", &self.network, "--bind", "127.0.0.1:0"]);
+        // The changelog's first upgrade step, for the nodes of both releases.
+        command.env("MOSAIK_OPEN", "true");
         if roles.contains("member") {
             command
                 .args(["--storage", "disk", "--data-dir"])

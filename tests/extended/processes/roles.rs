@@ -70,13 +70,30 @@ fn group_key_comes_from_a_file_a_variable_or_the_secret() {
         ("--role key", &variables[..], "of the file"),
         ("--role key", &variables[1..], "of the variable"),
         ("--role key", &variables[2..], "of the network"),
-        ("--role key", &[("MOSAIK_GROUP_KEY", "")][..], "public"),
+        ("--role key", &[], "public"),
     ] {
         let ended = run(words, variables);
         assert_eq!(ended.output, GroupKey::from_secret(key).secret().to_string(), "{key}");
-        assert_eq!(ended.log.contains("the key `public`"), key == "public", "{}", ended.log);
     }
+    assert_eq!(run("--role key", &[("MOSAIK_GROUP_KEY", "")]).code, 1);
     assert_eq!(run("--role key --group-key-file /no/such/file", &[]).code, 1);
+}
+
+#[test]
+fn log_shows_only_the_first_digits_of_a_random_id() {
+    let id = mosaik::NetworkId::random().to_string();
+    let variables = [
+        ("MOSAIK_NETWORK", id.as_str()),
+        ("MOSAIK_BIND", "127.0.0.1:0"),
+        ("MOSAIK_LOG", "mosaik=trace"),
+    ];
+
+    // The second start fails, with an error that names the network.
+    for (words, code) in [("--role key", 0), ("--role key --advertise 0.0.0.0:1", 1)] {
+        let ended = run(words, &variables);
+        assert_eq!(ended.code, code, "{}", ended.log);
+        assert!(ended.log.contains(&id[..10]) && !ended.log.contains(&id[..11]), "{}", ended.log);
+    }
 }
 
 /// Stands for a collector. Returns its URL, and the requests that it gets, head and body.

@@ -6,7 +6,7 @@ use mosaik::{
     groups::{Configure, GroupFailure, GroupKey, Quorum},
     testing::simulate,
 };
-use mosaik_tests::{node_log::NodeLog, secs};
+use mosaik_tests::secs;
 
 #[mosaik::group_state("keys.counter", quorum = 1)]
 #[derive(Clone, Default)]
@@ -31,7 +31,6 @@ impl Stored {
 #[test]
 fn key_is_the_given_one_or_the_secret_or_public() {
     simulate(1, async |simulation| {
-        let log = NodeLog::listen();
         let key = GroupKey::from_secret;
         let secret = || simulation.builder().secret("hush");
 
@@ -39,12 +38,10 @@ fn key_is_the_given_one_or_the_secret_or_public() {
         let of_secret = secret().build().await.unwrap();
         assert_eq!([given.group_key(), of_secret.group_key()], [key("own"), key("hush")]);
         assert_eq!(given.join::<Counter>().id(), Counter::join(&given, key("own")).id());
-        assert_eq!(log.count("the key `public`"), 0);
 
         let open = simulation.builder().build().await.unwrap();
         let (member, client) = (open.join::<Counter>(), open.clone().client::<Counter>());
         assert_eq!((open.group_key(), member.id()), (key("public"), client.id()));
-        assert_eq!(log.count("the key `public`"), 1);
     });
 }
 

@@ -1,5 +1,7 @@
 //! Nodes that reach each other directly.
 
+use mosaik::NetworkId;
+
 use super::{ALONE, Outcome, stream};
 use crate::{
     hosts::{Host, Ip, Lan},
@@ -9,6 +11,8 @@ use crate::{
 
 pub const CASES: &[Case] = &[
     Case::new("lans::nodes_on_one_lan_meet_by_network_name", one_lan),
+    Case::new("lans::nodes_on_one_lan_meet_by_a_random_id", random_id),
+    Case::new("lans::unguarded_nodes_meet_only_on_their_machine", unguarded),
     Case::new("lans::nodes_meet_across_a_router", || two_lans(Ip::Both)),
     Case::new("lans::nodes_meet_across_a_router_without_ipv6", || two_lans(Ip::V4)),
     Case::new("lans::nodes_meet_across_a_router_without_ipv4", || two_lans(Ip::V6)),
@@ -27,6 +31,42 @@ fn one_lan() -> Outcome {
     Ok(())
 }
 
+fn random_id() -> Outcome {
+    let lan = Lan::new(&Host::new("switch"), 1, Ip::Both);
+    let id = NetworkId::random().to_string();
+    let nodes = ["anna", "bert", "carl"].map(|name| {
+        let host = Host::new(name);
+        lan.plug(&host);
+        Node::start(&host, &["--open=false", "--network", &id])
+    });
+    nodes.iter().for_each(|node| node.knows(2));
+    Ok(())
+}
+
+/// Two open nodes on the LAN meet, and so have had the time to find the unguarded ones too.
+fn unguarded() -> Outcome {
+    let lan = Lan::new(&Host::new("switch"), 1, Ip::Both);
+    let [home, bert, carl] = ["home", "bert", "carl"].map(Host::new);
+    for host in [&home, &bert, &carl] {
+        lan.plug(host);
+    }
+
+    let unguarded = [(); 2].map(|()| Node::start(&home, &["--open=false"]));
+    unguarded.iter().for_each(|node| node.knows(1));
+    let others = [&bert, &carl].map(|host| Node::start(host, &["--offline"]));
+    others.iter().for_each(|node| node.knows(1));
+    stream(&others[0], &others[1]);
+    for node in unguarded.iter().chain(&others) {
+        assert_eq!(node.request("peers"), "1");
+    }
+
+    // A rollout on one machine mixes nodes on all interfaces with those on loopback.
+    drop(others);
+    let open = Node::start(&home, &ALONE);
+    stream(&open, &unguarded[0]);
+    Ok(())
+}
+
 fn blocked_tcp() -> Outcome {
     let lan = Lan::new(&Host::new("switch"), 1, Ip::V4);
     let hosts = ["anna", "bert"].map(Host::new);
@@ -41,7 +81,8 @@ fn blocked_tcp() -> Outcome {
     stream(&anna, &bert);
 
     let mut doctor = hosts[0].command(env!("CARGO_BIN_EXE_mosaik-command"));
-    doctor.args(["doctor", "--network=reach", "--bootstrap", &anna.request("ticket")]).args(ALONE);
+    doctor.args(["doctor", "--network=reach", "--open"]).args(ALONE);
+    doctor.args(["--bootstrap", &anna.request("ticket")]);
     let findings = String::from_utf8(doctor.output().unwrap().stdout).unwrap();
     assert!(findings.contains("by QUIC, since TCP has failed: no response"), "{findings}");
     Ok(())

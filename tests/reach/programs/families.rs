@@ -24,9 +24,16 @@ ip addr del 127.0.0.1/8 dev lo
 /// Starts two nodes on such a host, with the addresses that they take by themselves.
 fn meet(host: &str) -> Outcome {
     is_permitted(host)?;
+    for mode in ["everywhere", "unguarded"] {
+        meet_as(host, mode);
+    }
+    Ok(())
+}
+
+fn meet_as(host: &str, mode: &str) {
     let directory = private_dir().unwrap();
     let node = format!(
-        "{} {} everywhere {}",
+        "{} {} {mode} {}",
         env!("CARGO_BIN_EXE_test-node"),
         unique_name(),
         directory.path().display()
@@ -34,6 +41,5 @@ fn meet(host: &str) -> Outcome {
     let arguments = netns::machine(&format!("{host}\n{node} >/dev/null &\nexec {node}"));
     let arguments: Vec<_> = arguments.iter().map(String::as_str).collect();
     let line = NodeProcess::start("unshare", &arguments).line();
-    assert!(line.starts_with("discovered "), "{line}");
-    Ok(())
+    assert!(line.starts_with("discovered "), "{mode}: {line}");
 }

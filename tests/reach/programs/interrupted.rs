@@ -27,7 +27,7 @@ for who in 1 2; do
     exec {fd}<>$fifo
     rm $fifo
     input[$who]=$fd
-    "$CHAT" --network "$NETWORK" --nickname "N$who" <&$fd > >(sed -u "s/^/$who /") 2>&1 &
+    "$CHAT" --network "$NETWORK" --open --nickname "N$who" <&$fd > >(sed -u "s/^/$who /") 2>&1 &
     member[$who]=$!
 done
 while read -r what who line; do

@@ -21,6 +21,9 @@ use crate::{
 /// and console), since that node may be running; its own key is in --secret-key-file or
 /// MOSAIK_OPERATOR_KEY_FILE. `bootstrap` is a node of its own, and reads all variables.
 ///
+/// Without the network's secret or a random id it stays on this machine, as any node does. So it
+/// needs --open for a network on other machines that is open, or that only requires tickets.
+///
 /// A node is selected by its label `name`, or by at least four leading digits of its id. Groups
 /// that share a name are shown as NAME@ID, and a node's /readyz adds the id. Commands accept
 /// NAME@ID or the id, and otherwise choose the group whose key is given.
@@ -418,6 +421,11 @@ pub enum Subcommand {
     ///
     /// ready: nodes that are not ready, and why
     Doctor,
+    /// Print a random network id, with which nodes find each other on any machine
+    ///
+    /// Give it to all nodes as the network's name, in MOSAIK_NETWORK or --network. Anyone who knows it
+    /// can join, so keep it secret. Logs show only its first ten digits.
+    NewId,
     /// Print the completion script of a shell
     Completions { shell: clap_complete::Shell },
 }

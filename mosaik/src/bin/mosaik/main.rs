@@ -16,7 +16,11 @@ mod ticket;
 use std::{io, process::ExitCode, time::Duration};
 
 use anyhow::anyhow;
-use mosaik::private::command::{self, NetworkFlags, interrupted};
+use mosaik::{
+    NetworkId,
+    private::command::{self, NetworkFlags, interrupted},
+};
+use serde_json::json;
 
 use self::{
     args::{Args, PolicyCommand, Subcommand},
@@ -68,6 +72,10 @@ async fn run(args: Args, flags: NetworkFlags, out: &Output) -> anyhow::Result<Ex
         }
         Subcommand::Policy { command: Some(PolicyCommand::Sign { file, key }) } => {
             policy::sign(&file, &key, out)?;
+        }
+        Subcommand::NewId => {
+            let id = NetworkId::random();
+            out.either(&json!({ "id": id }), || out.line(id.to_string()))?;
         }
         Subcommand::Completions { shell } => commands::completions(shell, out)?,
         Subcommand::Bench { peer: None, span, disk } => {

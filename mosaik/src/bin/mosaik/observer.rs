@@ -216,6 +216,11 @@ impl Observer {
                 format!("{}: {error}; use --ticket or --shared-key-file", peer.short())
             }
             (None, Some((peer, error))) => format!("{peer}: {error:#}"),
+            (None, None) if self.network.is_confined() => {
+                "no node was found on this machine; check --network and the network's secret. For other \
+                 machines, a network with only a name or tickets needs --open"
+                    .into()
+            }
             (None, None) => "no node was found; check --network and the network's secret, or name \
                 a node with --bootstrap"
                 .into(),

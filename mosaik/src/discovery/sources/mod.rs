@@ -29,9 +29,7 @@ pub(super) use local::{LocalDirectory, LocalSource};
 pub(super) use mdns::MdnsSource;
 #[cfg(all(feature = "mdns", any(test, feature = "fuzzing")))]
 pub(super) use mdns::fuzzing as mdns_packets;
-#[cfg(any(test, feature = "fuzzing"))]
-pub(super) use remembered::PeersFile;
-pub(super) use remembered::RememberedSource;
+pub(super) use remembered::{PeersFile, RememberedSource};
 
 #[cfg(feature = "cli")]
 pub(crate) use self::{dht::probe_dht, mdns::probe_multicast};

@@ -37,9 +37,8 @@ use super::{
 use crate::{
     Network,
     discovery::{NodeTicket, Roles},
-    groups::{GroupKey, Storage},
+    groups::Storage,
     inspect::{RoleReport, Survey},
-    network::PUBLIC_GROUP_KEY,
 };
 
 /// The time beyond its shutdown timeout after which a node that is to stop is killed.
@@ -91,10 +90,8 @@ impl LocalCluster {
 
         // The variable alone may name a network that is in production, for the `mosaik` command.
         let is_named = defaults.iter().any(|(variable, _)| *variable == "MOSAIK_NETWORK");
-        let mut key_variable = None;
         if flags.network.is_empty() && !is_named {
             isolate(settings, &directory);
-            key_variable = choose_public_key(settings);
         }
         settings.offline = flags.offline.unwrap_or(true);
         settings.awaited_restores.clear();
@@ -114,7 +111,6 @@ impl LocalCluster {
             directory,
             variables: shared_variables(settings, defaults)
                 .into_iter()
-                .chain(key_variable)
                 .chain([("MOSAIK_STORAGE", storage.to_string().into())])
                 .collect(),
             restarts: settings.cluster == ClusterMode::Restart,
@@ -195,7 +191,7 @@ impl LocalCluster {
         ));
         #[cfg(not(feature = "console"))]
         report(format_args!(
-            "For a console, enable mosaik's feature `console`, or run: mosaik bootstrap --console --offline --network {name}"
+            "For a console, enable mosaik's feature `console`, or run `mosaik bootstrap --console --offline` with that --network"
         ));
 
         // Each network would ask the bootstrap nodes of all, so several rely on local discovery.
@@ -285,7 +281,7 @@ fn set_own_storage(
 /// Moves the parent into a network of its own on loopback. The name stays the same for one directory.
 fn isolate(settings: &mut ProgramSettings, directory: &ClusterDirectory) {
     for network in &mut settings.networks {
-        network.name = format!("{}-local-{}", network.name, directory.short_hash());
+        network.name = format!("{}-local-{}", network.shown_name(), directory.short_hash());
         if network.bind.is_empty() {
             network.bind.push((Ipv4Addr::LOCALHOST, 0).into());
         }
@@ -296,16 +292,6 @@ fn isolate(settings: &mut ProgramSettings, directory: &ClusterDirectory) {
     {
         settings.mdns = false;
     }
-}
-
-/// Names the key that the nodes would fall back to, so that none warns of it: only this machine reaches an
-/// isolated cluster. Returns the variable for the nodes.
-fn choose_public_key(settings: &mut ProgramSettings) -> Option<(&'static str, OsString)> {
-    if settings.group_key.is_some() || settings.networks[0].secret.is_some() {
-        return None;
-    }
-    settings.group_key = Some(GroupKey::from_secret(PUBLIC_GROUP_KEY));
-    Some(("MOSAIK_GROUP_KEY", PUBLIC_GROUP_KEY.into()))
 }
 
 /// Returns the variables that put a node into the parent's networks.

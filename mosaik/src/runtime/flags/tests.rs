@@ -124,7 +124,7 @@ fn help_explains_flags_for_several_networks() {
             .to_string()
     };
     let (one, several) = (help(NetworkCount::One), help(NetworkCount::Several));
-    assert!(one.contains("Name of the network to join [env: MOSAIK_NETWORK]"), "{one}");
+    assert!(one.contains("Name of the network to join, or its id"), "{one}");
     assert!(several.contains("Name of a network to join; may be repeated"), "{several}");
     // Every flag that reads otherwise is one that there is.
     assert_eq!(several.matches("each further one has the next port").count(), 2, "{several}");

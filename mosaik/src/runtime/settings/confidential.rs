@@ -47,7 +47,7 @@ mod tests {
 
     /// The flags that reveal no value and forge none. A new flag must be added here, or be refused.
     const ALLOWED: &str = "network network-secret-file group-key-file rotated-secrets rotated-keys bootstrap bind \
-        advertise tag label failure-domain offline relay tcp-lanes address-server address-services mdns dht \
+        advertise tag label failure-domain offline open relay tcp-lanes address-server address-services mdns dht \
         dht-node data-dir storage policy-file await-restore join-only upgrade prometheus-addr \
         shutdown-timeout shutdown-delay inspection role role-index local-cluster console-token-file \
         console-host";

@@ -39,20 +39,20 @@ impl<F: Fn(&str) -> Option<OsString>> Env<F> {
     pub(super) fn path(&self, name: &'static str) -> Option<PathBuf> {
         let path = text::path((self.lookup)(name)?.as_ref());
         let is_empty = path.as_os_str().is_empty();
-        // An empty variable of the network's secret or of the storage key is an error instead.
-        if is_empty
-            && matches!(
-                name,
-                "MOSAIK_DATA_DIR"
-                    | "MOSAIK_GROUP_KEY_FILE"
-                    | "MOSAIK_ROTATED_SECRETS"
-                    | "MOSAIK_SECRET_KEY_FILE"
-            )
-        {
+        // An empty variable of a secret or of a shared key is an error instead.
+        if is_empty && matches!(name, "MOSAIK_DATA_DIR" | "MOSAIK_SECRET_KEY_FILE") {
             self.warn_of_empty(name);
         }
 
         (!is_empty).then_some(path)
+    }
+
+    /// Reads the path of a file with secrets. An empty one is an error: its value has probably got lost.
+    pub(super) fn secret_path(&self, name: &'static str) -> Result<Option<PathBuf>, SettingsError> {
+        match self.path(name) {
+            None if (self.lookup)(name).is_some() => Err(SettingsError::EmptySecret { name }),
+            path => Ok(path),
+        }
     }
 
     pub(super) fn text(&self, name: &'static str) -> Result<Option<String>, SettingsError> {
@@ -140,19 +140,12 @@ impl<F: Fn(&str) -> Option<OsString>> Env<F> {
         }
     }
 
-    /// Reads the group key in the file of a flag or of a variable, or else in a variable. An empty one is no
-    /// error, since programs that never use the key share their environment with the `mosaik` command.
+    /// Reads the group key in the file of a flag or of a variable, or else in a variable.
     pub(super) fn group_key(&self, flag: Option<&Path>) -> Result<Option<GroupKey>, SettingsError> {
         let file = flag.map(Path::to_owned).or_else(|| self.path("MOSAIK_GROUP_KEY_FILE"));
         let text = match file {
             Some(file) => Some(self.secret_file(&file)?),
-            None => match self.secret("MOSAIK_GROUP_KEY", "MOSAIK_GROUP_KEY") {
-                Err(SettingsError::EmptySecret { name }) => {
-                    self.warn_of_empty(name);
-                    None
-                }
-                text => text?,
-            },
+            None => self.secret("MOSAIK_GROUP_KEY", "MOSAIK_GROUP_KEY_FILE")?,
         };
         Ok(text.map(|text| GroupKey::new(Digest::from_secret(&text))))
     }

@@ -62,6 +62,7 @@ pub(crate) struct ProgramSettings {
     pub(crate) tags: Vec<Tag>,
     pub(crate) labels: Vec<Label>,
     pub(crate) offline: bool,
+    open: bool,
     pub(crate) storage: Option<Storage>,
     key_source: KeySource,
     #[cfg(feature = "jwt")]
@@ -155,11 +156,10 @@ impl ProgramSettings {
                 env.list("MOSAIK_AWAIT_RESTORE", "name", parsed)
             })?,
             group_key: env.group_key(flags.group_key_file.as_deref())?,
-            rotated_secrets: flags
-                .rotated_secrets
-                .or_else(|| env.path("MOSAIK_ROTATED_SECRETS"))
-                .map(read_keys)
-                .transpose()?,
+            rotated_secrets: match flags.rotated_secrets {
+                Some(path) => Some(read_keys(path)?),
+                None => env.secret_path("MOSAIK_ROTATED_SECRETS")?.map(read_keys).transpose()?,
+            },
             rotated_keys: key_files
                 .into_iter()
                 .map(|(group, path)| Ok((group, read_keys(path)?)))
@@ -167,6 +167,10 @@ impl ProgramSettings {
             bootstrap: or_else(flags.bootstrap, || env.list("MOSAIK_BOOTSTRAP", "node", parsed))?,
             tags: program.tags.iter().copied().chain(tags).collect(),
             labels: program.labels.iter().cloned().chain(labels).chain(domain).collect(),
+            open: match flags.open {
+                Some(open) => open,
+                None => env.flag("MOSAIK_OPEN")?.unwrap_or(program.open),
+            },
             offline: match flags.offline {
                 Some(offline) => offline,
                 None => env.flag("MOSAIK_OFFLINE")?.unwrap_or(program.offline),
@@ -268,7 +272,7 @@ impl ProgramSettings {
         let discovery = discovery.with_dht(self.dht).with_dht_nodes(self.dht_nodes.clone());
 
         let mut builder = Network::builder(network.name.as_str())
-            .named(&network.name)
+            .named(&network.shown_name())
             .with_discovery(discovery)
             .with_roles(self.roles.clone())
             .in_local_cluster(self.is_local_node)
@@ -306,6 +310,9 @@ impl ProgramSettings {
         }
         if self.joins_only {
             builder = builder.join_only();
+        }
+        if self.open {
+            builder = builder.open();
         }
         if self.offline {
             builder = builder.offline();

@@ -16,11 +16,13 @@ use crate::{
     id::NetworkId,
     network::{NetworkBuilder, read_key_file},
     runtime::{flags::MosaikFlags, parameters::NetworkCount, program::Program, values::address},
+    util::hex::array_from_hex,
 };
 
 /// A network to join, and the settings of the program's node in it.
 #[derive(Clone, derive_more::Debug, Default)]
 pub(crate) struct NetworkSettings {
+    #[debug("{:?}", self.shown_name())]
     pub(crate) name: String,
     #[debug(skip)]
     pub(crate) secret: Option<String>,
@@ -70,6 +72,11 @@ pub(super) fn resolve<F: Fn(&str) -> Option<OsString>>(
 }
 
 impl NetworkSettings {
+    /// Returns the name for logs and errors.
+    pub(crate) fn shown_name(&self) -> String {
+        shown(&self.name)
+    }
+
     pub(super) fn apply_to(&self, mut builder: NetworkBuilder) -> NetworkBuilder {
         if let Some(secret) = &self.secret {
             builder = builder.secret(secret);
@@ -82,6 +89,14 @@ impl NetworkSettings {
         }
         builder = self.bind.iter().copied().fold(builder, NetworkBuilder::bind);
         self.advertise.iter().copied().fold(builder, NetworkBuilder::advertise)
+    }
+}
+
+/// Returns a network's name, or the first digits of its id, since the whole id admits to the network.
+fn shown(name: &str) -> String {
+    match array_from_hex(name.as_bytes()) {
+        Some(id) => NetworkId::from_bytes(id).fmt_short().to_string(),
+        None => name.to_owned(),
     }
 }
 
@@ -98,7 +113,7 @@ fn following(
             port => u16::try_from(index).ok().and_then(|index| port.checked_add(index)),
         };
         let Some(port) = port else {
-            return Err(SettingsError::NoPort { network: network.to_owned(), index, address });
+            return Err(SettingsError::NoPort { network: shown(network), index, address });
         };
         shifted.push(SocketAddr::new(address.ip(), port));
     }
@@ -111,14 +126,14 @@ fn check(networks: &[NetworkSettings]) -> Result<(), SettingsError> {
     let mut addresses = HashMap::new();
     for (index, network) in networks.iter().enumerate() {
         if ids.insert(NetworkId::from(network.name.as_str()), index).is_some() {
-            return Err(SettingsError::SameNetwork { name: network.name.clone() });
+            return Err(SettingsError::SameNetwork { name: network.shown_name() });
         }
         for address in network.bind.iter().filter(|address| address.port() != 0) {
             let other = *addresses.entry(*address).or_insert(index);
             if other != index {
                 return Err(SettingsError::SameAddress {
-                    first: networks[other].name.clone(),
-                    second: network.name.clone(),
+                    first: networks[other].shown_name(),
+                    second: network.shown_name(),
                     address: *address,
                 });
             }
@@ -170,7 +185,7 @@ fn assign_keys<F: Fn(&str) -> Option<OsString>>(
     for (index, path) in files.iter().enumerate() {
         let key = read_key_file(path).map_err(SettingsError::Node)?;
         if let Some(first) = nodes.insert(key.public(), index) {
-            let [first, second] = [first, index].map(|index| networks[index].name.clone());
+            let [first, second] = [first, index].map(|index| networks[index].shown_name());
             return Err(SettingsError::SameKey { first, second });
         }
         networks[index].secret_key = Some(key);

@@ -62,6 +62,24 @@ fn flags_and_environment_override_program_defaults() {
 }
 
 #[test]
+fn node_is_open_by_the_flag_else_the_variable_else_the_attribute() {
+    for (flag, variable, attribute, is_open) in [
+        (None, None, false, false),
+        (None, None, true, true),
+        (None, Some("true"), false, true),
+        (None, Some("false"), true, false),
+        (Some(true), Some("false"), false, true),
+        (Some(false), Some("true"), true, false),
+    ] {
+        let flags = MosaikFlags { open: flag, ..MosaikFlags::default() };
+        let env = |name: &str| variable.filter(|_| name == "MOSAIK_OPEN").map(OsString::from);
+        let program = Program::new("app").open(attribute);
+        let settings = ProgramSettings::resolve(&program, flags, NetworkCount::One, env).unwrap();
+        assert_eq!(settings.builder(&settings.networks[0]).config().open, is_open);
+    }
+}
+
+#[test]
 fn environment_is_read() {
     let settings = resolve(
         MosaikFlags::default(),
@@ -229,7 +247,13 @@ fn storage_key_in_place_of_its_file_is_refused_and_not_quoted() {
 
 #[test]
 fn empty_secret_is_refused_unless_another_is_given() {
-    for name in ["MOSAIK_NETWORK_SECRET", "MOSAIK_NETWORK_SECRET_FILE"] {
+    for name in [
+        "MOSAIK_NETWORK_SECRET",
+        "MOSAIK_NETWORK_SECRET_FILE",
+        "MOSAIK_ROTATED_SECRETS",
+        "MOSAIK_GROUP_KEY",
+        "MOSAIK_GROUP_KEY_FILE",
+    ] {
         for value in ["", "\"\"\r"] {
             let error = resolve(MosaikFlags::default(), &[(name, value)]).unwrap_err().to_string();
             assert!(error.contains(&format!("{name} is empty")), "{error}");

@@ -8,6 +8,7 @@
 //! `collections` or `groups`, and prints what they leave behind; see `tests/extended/src/short_lived.rs`.
 //! `test-node NETWORK watch DIRECTORY`: finds others through the local directory, prints them.
 //! `test-node NETWORK everywhere DIRECTORY`: the same on all interfaces.
+//! `test-node NETWORK unguarded DIRECTORY`: the same on the addresses that a node with only a name takes.
 //! `test-node NETWORK mdns`: listens on all interfaces, finds others on the LAN, prints them.
 //! `test-node NETWORK no-mdns`: listens on all interfaces, and finds nobody by itself.
 //! `test-node NETWORK group PROFILE`: a voter of a `Strict(3)` group with the times of that profile,
@@ -85,6 +86,7 @@ async fn main() -> anyhow::Result<()> {
         }
         [name, "watch", directory] => watch(local(name, directory).await?).await,
         [name, "everywhere", directory] => watch(everywhere(name, directory).await?).await,
+        [name, "unguarded", directory] => watch(unguarded(name, directory).await?).await,
         [name, "mdns"] => watch(on_lan(name, true).await?).await,
         [name, "no-mdns"] => watch(on_lan(name, false).await?).await,
         [name, "announce", interval] => watch(announcer(name, interval.parse()?).await?).await,
@@ -135,13 +137,20 @@ async fn everywhere(name: &str, directory: &str) -> anyhow::Result<Network> {
     unbound(name, Config::builder().with_local_directory(directory).with_mdns(false)).await
 }
 
+async fn unguarded(name: &str, directory: &str) -> anyhow::Result<Network> {
+    let discovery = Config::builder().with_local_directory(directory);
+    let network = Network::builder(name).with_discovery(discovery).build().await?;
+    println!("{}", network.local().ticket());
+    Ok(network)
+}
+
 async fn on_lan(name: &str, mdns: bool) -> anyhow::Result<Network> {
     unbound(name, Config::builder().with_local(false).with_mdns(mdns)).await
 }
 
 async fn unbound(name: &str, discovery: ConfigBuilder) -> anyhow::Result<Network> {
     mosaik_tests::trace();
-    let network = Network::builder(name).offline().with_discovery(discovery).build().await?;
+    let network = Network::builder(name).open().offline().with_discovery(discovery).build().await?;
     println!("{}", network.local().ticket());
     Ok(network)
 }

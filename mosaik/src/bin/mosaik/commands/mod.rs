@@ -97,6 +97,7 @@ pub async fn run(
         | Subcommand::Ticket(_)
         | Subcommand::Bootstrap(_)
         | Subcommand::Doctor
+        | Subcommand::NewId
         | Subcommand::Completions { .. } => unreachable!("these commands have no observer"),
     };
     done.map(|()| ExitCode::SUCCESS)

@@ -19,6 +19,11 @@ use crate::{observer::Observer, output::list};
 const LOOPED_BACK: Duration = Duration::from_secs(1);
 
 pub async fn check(observer: &Observer, config: &NetworkConfig) -> [Finding; 3] {
+    if observer.network.is_confined() {
+        let reason = "without a secret, a random id or --open, the node stays on this machine";
+        return ["multicast", "relay", "dht"].map(|check| Finding::skipped(check, reason));
+    }
+
     tokio::join!(multicast(observer), relay(observer, config), dht(observer, config)).into()
 }
 

@@ -1,12 +1,17 @@
 //! The file `peers` of a data directory.
 
-use std::{collections::BTreeSet, fmt, io, path::Path, str::FromStr};
+use std::{
+    collections::BTreeSet,
+    fmt, io,
+    path::{Path, PathBuf},
+    str::FromStr,
+};
 
 use iroh::EndpointAddr;
 
 use crate::{discovery::NodeTicket, id::GroupId, system::text, util::hex::array_from_hex};
 
-pub(super) const FILE_NAME: &str = "peers";
+const FILE_NAME: &str = "peers";
 /// The most peers that are remembered. Each leads to all others.
 pub(super) const MAX_PEERS: usize = 8;
 /// The most groups that are remembered: as many as fit into a record.
@@ -16,14 +21,18 @@ pub(super) const MAX_GROUPS: usize = 8192;
 /// each.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::discovery) struct PeersFile {
-    pub(super) peers: Vec<EndpointAddr>,
+    pub(in crate::discovery) peers: Vec<EndpointAddr>,
     /// The groups that had members that local discovery does not find.
     pub(super) groups: BTreeSet<GroupId>,
 }
 
 impl PeersFile {
+    pub(in crate::discovery) fn path_in(data_dir: &Path) -> PathBuf {
+        data_dir.join(FILE_NAME)
+    }
+
     /// Reads the file. It holds only hints, so a node starts without one that is damaged.
-    pub(super) fn read(path: &Path) -> Self {
+    pub(in crate::discovery) fn read(path: &Path) -> Self {
         text::read_file(path).and_then(|text| text.parse()).unwrap_or_else(|error| {
             if error.kind() != io::ErrorKind::NotFound {
                 let path = path.display();

@@ -16,10 +16,13 @@ use iroh::EndpointAddr;
 use tokio::time::sleep;
 
 pub(in crate::discovery) use self::file::PeersFile;
-use self::file::{FILE_NAME, MAX_GROUPS, MAX_PEERS};
+use self::file::{MAX_GROUPS, MAX_PEERS};
 use super::{PeerConnector, PeerSource};
 use crate::{
-    discovery::search::{PeerSearch, SEARCH_LIMIT},
+    discovery::{
+        beyond_loopback,
+        search::{PeerSearch, SEARCH_LIMIT},
+    },
     id::GroupId,
     system::disk,
 };
@@ -33,14 +36,19 @@ const PAUSE: Duration = Duration::from_millis(500);
 pub(in crate::discovery) struct RememberedSource {
     path: PathBuf,
     previous_run: PeersFile,
+    is_confined: bool,
 }
 
 impl RememberedSource {
-    pub(in crate::discovery) fn open(data_dir: &Path, search: &PeerSearch) -> Self {
-        let path = data_dir.join(FILE_NAME);
+    pub(in crate::discovery) fn open(
+        data_dir: &Path,
+        search: &PeerSearch,
+        is_confined: bool,
+    ) -> Self {
+        let path = PeersFile::path_in(data_dir);
         let previous_run = PeersFile::read(&path);
         search.set_remembered_groups(previous_run.groups.clone());
-        Self { path, previous_run }
+        Self { path, previous_run, is_confined }
     }
 
     /// Writes the file whenever the peers or the shared groups have changed.
@@ -51,7 +59,11 @@ impl RememberedSource {
         loop {
             let mut links = reach.transport.events();
             add_shared_groups(&mut groups, reach).await;
-            let peers = choose_peers(&stored.peers, reach).await;
+            let mut peers = choose_peers(&stored.peers, reach).await;
+            if self.is_confined {
+                // An open node of this machine lists other addresses, which would stop the next start.
+                peers.retain(|peer| beyond_loopback::address_of(peer).is_none());
+            }
             let mut file = PeersFile { peers, groups: groups.clone() };
             if !reach.search.is_over() {
                 file.groups.extend(&self.previous_run.groups);

@@ -68,9 +68,9 @@ fn comma_belongs_to_the_name_where_there_is_one_network() {
 #[test]
 fn network_that_is_named_twice_is_refused() {
     let id = NetworkId::from("a").to_string();
-    for networks in [["a", "a"], ["a", &id]] {
+    for (networks, shown) in [(["a", "a"], "a"), (["a", &id], &id[..10])] {
         let error = resolve(join(&networks), &[]).unwrap_err().to_string();
-        assert_eq!(error, format!("the network `{}` is named twice", networks[1]));
+        assert_eq!(error, format!("the network `{shown}` is named twice"));
     }
 }
 

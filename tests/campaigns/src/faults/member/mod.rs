@@ -153,6 +153,7 @@ async fn start_node(spec: &MemberProcessSpec) -> Result<Network> {
             .with_dial_timeout(secs(1)),
     };
     let mut builder = Network::builder("faults")
+        .open()
         .offline()
         .with_secret_key(secret_key(spec, spec.node))
         .bind(private_address(spec.node))

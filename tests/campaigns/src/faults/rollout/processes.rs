@@ -95,6 +95,8 @@ impl<'a> ServiceProcesses<'a> {
         command.env(ROLE, serde_json::to_string(&role)?);
         command.arg(self.started.to_string());
         command.arg(format!("--network=rollout-{}", process::id()));
+        // The changelog's first upgrade step. The last release ignores the variable, but refuses the flag.
+        command.env("MOSAIK_OPEN", "true");
         command.arg(format!("--bind={}", address(node)));
         command.arg(format!("--prometheus-addr={}", http_address(node)));
         if plan.carrier == Carrier::Tcp && !matches!(build, ServiceBuild::Released(_)) {
