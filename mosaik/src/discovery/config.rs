@@ -62,7 +62,7 @@ pub struct Config {
     pub local: bool,
     /// The directory for local discovery. Other users must not be able to read it. Default: both
     /// `mosaik` in the user's runtime directory and `mosaik-<uid>` in the temporary one, where
-    /// usable.
+    /// usable. On Windows it is `mosaik` in the user's temporary directory.
     pub local_directory: Option<PathBuf>,
     /// Enables discovery on the LAN by multicast DNS. Default true. A node sends nothing if it
     /// listens on loopback only or lacks the feature `mdns`.

@@ -28,7 +28,6 @@ impl NetworkTag {
 }
 
 /// The name of the network's directory on this machine: 32 hex digits.
-#[cfg(any(unix, test))]
 pub(crate) fn directory_name(network: &NetworkId) -> String {
     let mut name = derive("mosaik 2026 discovery: local directory", network).to_string();
     name.truncate(32);

@@ -90,7 +90,6 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     .sample(encoded(&SyncItem::Entry(raw(1))))
     .sample(encoded(&SyncItem::Departure(departure(3))));
 
-    #[cfg(unix)]
     let names = Decoder::new("discovery/local-file-name", |bytes| {
         std::str::from_utf8(bytes).is_ok_and(|name| sources::peer_of_entry(name).is_some())
     })
@@ -142,7 +141,6 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         mdns,
         entries,
         files,
-        #[cfg(unix)]
         names,
         newer_runs,
         bodies,

@@ -1,6 +1,6 @@
 //! Starts discovery: its state, the handlers of its streams, its tasks and its sources.
 
-use std::{io, path::Path, sync::Arc};
+use std::{path::Path, sync::Arc};
 
 use iroh::SecretKey;
 use tokio::sync::mpsc;
@@ -118,16 +118,12 @@ fn open_local_directory(
     }
 
     let directory = LocalDirectory::new(config.local_directory.as_deref(), network, me);
-    match directory.keep(&shared.local()) {
-        Err(error) if error.kind() == io::ErrorKind::Unsupported => return None,
-        Err(error) => {
-            tracing::warn!(
-                %error,
-                "cannot use the local directory; check its permissions (mode 0700), choose another \
-                 with `with_local_directory`, or set `with_local(false)`"
-            );
-        }
-        Ok(()) => {}
+    if let Err(error) = directory.keep(&shared.local()) {
+        tracing::warn!(
+            %error,
+            "cannot use the local directory; check its permissions (mode 0700), choose another \
+             with `with_local_directory`, or set `with_local(false)`"
+        );
     }
     Some(Arc::new(directory))
 }

@@ -49,7 +49,7 @@ impl DiscoveryMethods {
         let is_own_dht = !discovery.dht_nodes.is_empty();
 
         Self {
-            on_this_machine: discovery.local && cfg!(unix),
+            on_this_machine: discovery.local,
             on_the_lan: discovery.mdns && cfg!(feature = "mdns") && !is_loopback,
             bootstrap_nodes: discovery.bootstrap_peers_ids().len()
                 + discovery.bootstrap_names.len(),

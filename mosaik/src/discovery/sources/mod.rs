@@ -4,10 +4,6 @@
 mod bootstrap;
 #[cfg(feature = "dht")]
 mod dht;
-#[cfg(unix)]
-mod local;
-#[cfg(not(unix))]
-#[path = "no_local.rs"]
 mod local;
 #[cfg(feature = "mdns")]
 mod mdns;
@@ -22,7 +18,7 @@ pub(super) use dht::DhtSource;
 pub(super) use dht::fuzzing as dht_records;
 #[cfg(all(feature = "dht", test))]
 pub(super) use dht::{DhtError, StoredValue};
-#[cfg(all(unix, any(test, feature = "fuzzing")))]
+#[cfg(any(test, feature = "fuzzing"))]
 pub(super) use local::peer_of_entry;
 pub(super) use local::{LocalDirectory, LocalSource};
 #[cfg(feature = "mdns")]

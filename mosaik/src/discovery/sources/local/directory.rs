@@ -13,9 +13,7 @@ use std::{
     },
 };
 
-use rustix::process::geteuid;
-
-use super::registration::{LocalRegistration, RegistrationStatus};
+use super::{LocalRegistration, files::RegistrationStatus};
 use crate::{
     discovery::{derived::directory_name, entry::SignedPeerEntry, shared::DiscoveryState},
     id::{NetworkId, PeerId},
@@ -174,8 +172,15 @@ impl LocalDirectory {
     }
 }
 
+/// On Windows, each user has a temporary directory that others cannot open.
+#[cfg(not(unix))]
 fn default_bases() -> Vec<PathBuf> {
-    let uid = geteuid().as_raw();
+    vec![env::temp_dir().join("mosaik")]
+}
+
+#[cfg(unix)]
+fn default_bases() -> Vec<PathBuf> {
+    let uid = rustix::process::geteuid().as_raw();
     let of_sessions = PathBuf::from(format!("/run/user/{uid}/mosaik"));
     vec![of_sessions, env::temp_dir().join(format!("mosaik-{uid}"))]
 }

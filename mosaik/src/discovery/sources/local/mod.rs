@@ -1,9 +1,15 @@
 //! Nodes of the same user on the same machine: found through a directory, offline, at once.
 
 mod directory;
+mod files;
+#[cfg(any(not(unix), test))]
+mod portable;
+#[cfg(unix)]
 mod registration;
 #[cfg(test)]
+#[cfg(unix)]
 mod tests;
+#[cfg(unix)]
 mod tombstone;
 mod watcher;
 
@@ -18,7 +24,11 @@ use tokio::{
 
 pub(in crate::discovery) use self::directory::LocalDirectory;
 #[cfg(any(test, feature = "fuzzing"))]
-pub(in crate::discovery) use self::registration::peer_of_entry;
+pub(in crate::discovery) use self::files::peer_of_entry;
+#[cfg(not(unix))]
+use self::portable::PortableRegistration as LocalRegistration;
+#[cfg(unix)]
+use self::registration::LocalRegistration;
 use self::watcher::DirectoryWatcher;
 use super::{PeerConnector, PeerSource};
 use crate::{discovery::entry::SignedPeerEntry, id::PeerId, system::random::Random};

@@ -27,11 +27,16 @@ use rustix::{
     process::geteuid,
 };
 
-use super::tombstone;
+use super::{
+    files::{
+        LOCK, LOCK_TRIES, MAX_FILE_BYTES, MAX_FILES, RegistrationStatus, decode_entry, entry_name,
+        lock_name, peer_of_entry, peer_of_file,
+    },
+    tombstone,
+};
 use crate::{
     discovery::{
-        credential::MAX_TICKETS_BYTES,
-        entry::{MAX_ENTRY_BYTES, RawEntry, SignedPeerEntry},
+        entry::{RawEntry, SignedPeerEntry},
         refusal::Refusal,
         shared::DiscoveryState,
     },
@@ -40,14 +45,6 @@ use crate::{
     util::sync::Mutex,
 };
 
-/// The largest file that is read, in bytes: a record with its signature, heartbeat and tickets. A
-/// larger one is refused and counted.
-const MAX_FILE_BYTES: usize = MAX_ENTRY_BYTES + MAX_TICKETS_BYTES + 1024;
-/// The most files examined in one scan. Further ones are ignored.
-const MAX_FILES: usize = 8192;
-/// The number of attempts to take the lock, which a peer's liveness check may hold briefly. After
-/// them, another process is assumed to run under this id.
-const LOCK_TRIES: usize = 5;
 /// The number of attempts to recreate a removed directory before opening fails. If nodes start and
 /// stop constantly, every second attempt may fail.
 const OPEN_TRIES: usize = 128;
@@ -60,8 +57,6 @@ const FRESH: Duration = Duration::from_secs(3600);
 
 const PRIVATE_DIRECTORY: Mode = Mode::RWXU;
 const PRIVATE_FILE: Mode = Mode::RUSR.union(Mode::WUSR);
-const ENTRY: &str = ".entry";
-const LOCK: &str = ".lock";
 
 /// The open directory of a network, with this node's files in it.
 #[derive(Debug)]
@@ -75,17 +70,6 @@ pub(in crate::discovery) struct LocalRegistration {
     lock: OnceLock<File>,
     /// The address in this node's record, as it was written last.
     published: Mutex<Option<EndpointAddr>>,
-}
-
-/// The status of a registration after a refresh.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RegistrationStatus {
-    /// This node is registered.
-    Held,
-    /// Another process is registered under the same id.
-    Doubled,
-    /// The lock file or the directory was removed.
-    Gone,
 }
 
 impl LocalRegistration {
@@ -215,11 +199,7 @@ impl LocalRegistration {
             return None;
         }
 
-        let entry = schema::decode_prefix::<RawEntry>(&bytes)
-            .map_err(|_| Refusal::Malformed)
-            .and_then(|raw| shared.verify(raw))
-            .and_then(|entry| if entry.id() == peer { Ok(entry) } else { Err(Refusal::Forged) });
-        shared.counted(entry).ok()
+        decode_entry(&bytes, peer, shared)
     }
 
     /// Returns the start of a node's last run if it died here, in microseconds since 1970.
@@ -401,24 +381,6 @@ fn count(shared: &DiscoveryState, error: &io::Error) {
         _ if is_link => shared.refusals().count(Refusal::Malformed),
         _ => {}
     }
-}
-
-/// Parses the peer id from the name of a record file.
-pub(in crate::discovery) fn peer_of_entry(name: &str) -> Option<PeerId> {
-    peer_of_file(name, ENTRY)
-}
-
-fn peer_of_file(name: &str, suffix: &str) -> Option<PeerId> {
-    let id = name.strip_suffix(suffix)?;
-    if id.len() == 64 { id.parse().ok() } else { None }
-}
-
-fn entry_name(peer: &PeerId) -> String {
-    format!("{peer}{ENTRY}")
-}
-
-fn lock_name(peer: &PeerId) -> String {
-    format!("{peer}{LOCK}")
 }
 
 /// Opens a directory, which is made if it does not exist; refused unless it is this user's alone.

@@ -11,10 +11,7 @@ use std::{
 use iroh::{EndpointAddr, SecretKey};
 use tempfile::TempDir;
 
-use super::{
-    registration::{LocalRegistration, RegistrationStatus},
-    *,
-};
+use super::{files::RegistrationStatus, *};
 use crate::{
     discovery::{
         config::Config, derived::directory_name, refusal::Refusal, shared::DiscoveryState,

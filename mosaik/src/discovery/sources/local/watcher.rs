@@ -5,7 +5,7 @@ use std::sync::Arc;
 use notify::{Event, EventKind, RecommendedWatcher, RecursiveMode, Watcher, event::ModifyKind};
 use tokio::sync::mpsc;
 
-use super::registration::{LocalRegistration, peer_of_entry};
+use super::{LocalRegistration, files::peer_of_entry};
 use crate::id::PeerId;
 
 /// Reports the peers whose record files are written.
