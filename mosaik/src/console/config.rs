@@ -30,8 +30,9 @@ const MIN_TOKEN: usize = 16;
 pub struct Config {
     /// The address to listen on. Default: `127.0.0.1:4780`, or a free port if that one is taken.
     pub address: Option<SocketAddr>,
-    /// The secret that each request must carry; required unless the address is loopback. It has at
-    /// least 16 characters, which are letters, digits and `-._~`. Default: none.
+    /// The secret that each request must carry. It has at least 16 characters, which are letters, digits
+    /// and `-._~`. Default: on loopback a random one, which is part of the console's [URL](super::Console::url).
+    /// Any other address has no default.
     #[debug(skip)]
     pub token: Option<String>,
     /// The names by which browsers reach the console, beside `localhost` and IP addresses. Requests

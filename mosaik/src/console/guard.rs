@@ -8,8 +8,6 @@ use hyper::{
     http::uri::Authority,
 };
 
-use super::Config;
-
 /// The outcome of checking a request.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum RequestVerdict {
@@ -26,18 +24,18 @@ pub(super) enum RequestVerdict {
 
 pub(super) struct RequestGuard {
     /// The digest of the token. Digests compare in constant time, whatever the lengths of tokens.
-    token: Option<blake3::Hash>,
+    token: blake3::Hash,
     /// It has the port in it, since browsers share cookies among the ports of a host.
     cookie: String,
     hosts: Vec<String>,
 }
 
 impl RequestGuard {
-    pub(super) fn new(config: Config, address: SocketAddr) -> Self {
+    pub(super) fn new(token: &str, hosts: Vec<String>, address: SocketAddr) -> Self {
         Self {
-            token: config.token.map(|token| blake3::hash(token.as_bytes())),
+            token: blake3::hash(token.as_bytes()),
             cookie: format!("mosaik-console-{}", address.port()),
-            hosts: config.hosts,
+            hosts,
         }
     }
 
@@ -65,8 +63,7 @@ impl RequestGuard {
             return RequestVerdict::NotRead;
         }
 
-        let Some(token) = self.token else { return RequestVerdict::Allowed };
-        let is_token = |given: &&str| blake3::hash(given.as_bytes()) == token;
+        let is_token = |given: &&str| blake3::hash(given.as_bytes()) == self.token;
         if request.uri().path() == "/"
             && let Some(token) = parameter(request, "token").filter(is_token)
         {
@@ -105,40 +102,42 @@ mod tests {
 
     const TOKEN: &str = "0123456789abcdef";
 
-    fn check(config: Config, path: &str, headers: &[(&str, &str)]) -> RequestVerdict {
+    fn check(path: &str, headers: &[(&str, &str)]) -> RequestVerdict {
         let request =
             headers.iter().fold(Request::get(path), |builder, (k, v)| builder.header(*k, *v));
-        RequestGuard::new(config, ([127, 0, 0, 1], 80).into()).check(&request.body(()).unwrap())
+        let hosts = vec!["ops.example.org".to_owned()];
+        RequestGuard::new(TOKEN, hosts, ([127, 0, 0, 1], 80).into())
+            .check(&request.body(()).unwrap())
+    }
+
+    fn check_with_token(path: &str, headers: &[(&str, &str)]) -> RequestVerdict {
+        let bearer = format!("Bearer {TOKEN}");
+        check(path, &[headers, &[("authorization", bearer.as_str())]].concat())
     }
 
     #[test]
     fn host_must_be_an_address_or_an_allowed_name() {
-        let config = || Config::default().with_host("ops.example.org");
         for host in ["localhost", "LOCALHOST:9", "127.0.0.1:80", "[::1]:80", "ops.example.org:1"] {
-            assert_eq!(check(config(), "/", &[("host", host)]), Allowed, "{host}");
+            assert_eq!(check_with_token("/", &[("host", host)]), Allowed, "{host}");
         }
         for host in ["", "example.org", "localhost.example.org", "127.0.0.1.example.org", "a b"] {
-            assert_eq!(check(config(), "/", &[("host", host)]), UnknownHost, "{host}");
+            assert_eq!(check_with_token("/", &[("host", host)]), UnknownHost, "{host}");
         }
-        assert_eq!(check(config(), "/", &[]), UnknownHost);
-        assert_eq!(check(config(), "/", &[("host", "localhost"), ("host", "x.org")]), UnknownHost);
+        assert_eq!(check_with_token("/", &[]), UnknownHost);
+        assert_eq!(check_with_token("/", &[("host", "localhost"), ("host", "x.org")]), UnknownHost);
     }
 
     #[test]
     fn cross_site_requests_are_refused_except_navigation() {
         let headers = [("host", "localhost"), ("sec-fetch-site", "cross-site")];
-        assert_eq!(check(Config::default(), "/", &headers), Allowed);
-        assert_eq!(check(Config::default(), "/events", &headers), CrossSite);
+        assert_eq!(check_with_token("/", &headers), Allowed);
+        assert_eq!(check_with_token("/events", &headers), CrossSite);
     }
 
     #[test]
     fn token_is_taken_from_the_url_a_cookie_or_a_header() {
         let with = |path: &str, name: &str, value: &str| {
-            check(
-                Config::default().with_token(TOKEN),
-                path,
-                &[("host", "localhost"), (name, value)],
-            )
+            check(path, &[("host", "localhost"), (name, value)])
         };
         let cookie = format!("mosaik-console-80={TOKEN}");
         let signed_in = SignedIn(format!("{cookie}; HttpOnly; SameSite=Lax"));

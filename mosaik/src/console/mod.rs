@@ -34,13 +34,16 @@ use tokio_util::sync::DropGuard;
 
 pub use self::config::{Config, ConsoleError};
 use self::{feeds::ConsoleFeeds, guard::RequestGuard, server::ConsoleSite, worker::Worker};
-use crate::network::Network;
+use crate::{id::UniqueId, network::Network};
 
 /// A running console. It stops when its last clone is dropped, or with the network.
-#[derive(Clone, Debug)]
+#[derive(Clone, derive_more::Debug)]
 #[must_use = "the console is served as long as this is held"]
 pub struct Console {
     address: SocketAddr,
+    /// The token that the console has made, if it was given none.
+    #[debug(skip)]
+    own_token: Option<String>,
     _stop: Arc<DropGuard>,
 }
 
@@ -69,11 +72,15 @@ impl Console {
             views,
             permits: Arc::new(Semaphore::new(feeds::MAX_VALUE_FEEDS)),
         };
-        let site = ConsoleSite { guard: RequestGuard::new(config, address), feeds };
+
+        // Other users of the machine reach loopback too.
+        let token = config.token.clone().unwrap_or_else(|| format!("{:.32}", UniqueId::random()));
+        let site = ConsoleSite { guard: RequestGuard::new(&token, config.hosts, address), feeds };
+        let own_token = config.token.is_none().then_some(token);
 
         tasks.spawn("console.worker", worker.run());
         tasks.spawn("console.server", server::run(listener, Arc::new(site), tasks.clone()));
-        Ok(Self { address, _stop: Arc::new(tasks.cancel_on_drop()) })
+        Ok(Self { address, own_token, _stop: Arc::new(tasks.cancel_on_drop()) })
     }
 
     /// Returns the address that was bound.
@@ -82,13 +89,17 @@ impl Console {
         self.address
     }
 
-    /// Returns the page's URL on this machine. If there is a token, append `?token=` and the token.
+    /// Returns the page's URL on this machine. It contains the token that the console has made, so keep
+    /// it secret. For a [token of yours](Config::token), append `?token=` and the token.
     #[must_use]
     pub fn url(&self) -> String {
         let mut address = self.address;
         if address.ip().is_unspecified() {
             address.set_ip(Ipv4Addr::LOCALHOST.into());
         }
-        format!("http://{address}/")
+        match &self.own_token {
+            Some(token) => format!("http://{address}/?token={token}"),
+            None => format!("http://{address}/"),
+        }
     }
 }

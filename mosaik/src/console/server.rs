@@ -98,7 +98,8 @@ impl ConsoleSite {
                 text(StatusCode::FORBIDDEN, "Other sites may not use the console.\n")
             }
             RequestVerdict::NoToken => {
-                let advice = "Append ?token= and the console's token to the URL.\n";
+                let advice =
+                    "Open the address that the node has printed, with ?token= and its token.\n";
                 with(text(StatusCode::UNAUTHORIZED, advice), header::WWW_AUTHENTICATE, "Bearer")
             }
             RequestVerdict::NotRead => {

@@ -15,8 +15,8 @@ use crate::{
 #[derive(clap::Args, Debug, Clone, Default, PartialEq, Eq)]
 #[command(next_help_heading = "Console")]
 pub(crate) struct ConsoleFlags {
-    /// Serve a web page that shows the network, at 127.0.0.1:4780 or at this address; any but
-    /// loopback needs a token [env: MOSAIK_CONSOLE=true, or the address]
+    /// Serve a web page that shows the network, at 127.0.0.1:4780 or at this address; on loopback
+    /// it makes its own token [env: MOSAIK_CONSOLE=true, or the address]
     #[arg(
         long,
         id = "mosaik-console",

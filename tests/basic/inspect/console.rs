@@ -37,7 +37,10 @@ impl HttpResponse {
     }
 
     async fn get(console: &Console, path: &str) -> Self {
-        Self::to(console.address(), &format!("GET {path}"), "Host: localhost").await
+        let url = console.url();
+        let (_, token) = url.split_once("?token=").unwrap();
+        let headers = format!("Host: localhost\r\nAuthorization: Bearer {token}");
+        Self::to(console.address(), &format!("GET {path}"), &headers).await
     }
 
     /// Returns the next line that contains `text`.
@@ -94,6 +97,28 @@ async fn console_shows_the_network_a_tap_and_a_collection() {
     let [_here, there] = nodes;
     there.shutdown().await;
     events.until("left the network").await;
+}
+
+#[tokio::test]
+async fn console_on_loopback_makes_a_token_and_has_it_in_its_url() {
+    let [node] = nodes().await;
+    let [console, other] = [(); 2].map(|()| Console::serve(&node, on_loopback()).unwrap());
+    let sign_in = |console: &Console| format!("GET /?{}", console.url().split_once('?').unwrap().1);
+
+    for (request, status) in [
+        ("GET /", "401"),
+        ("GET /events", "401"),
+        ("GET /values?group=any", "401"),
+        (&sign_in(&other), "401"),
+        (&sign_in(&console), "303"),
+    ] {
+        let mut response = HttpResponse::to(console.address(), request, "Host: localhost").await;
+        let line = response.until("HTTP/1.1").await;
+        assert!(line.contains(status), "{request}: {line}");
+    }
+
+    let given = Console::serve(&node, on_loopback().with_token(TOKEN)).unwrap();
+    assert!(!given.url().contains(TOKEN));
 }
 
 #[tokio::test]

@@ -35,7 +35,9 @@ const VIEWS = {
 };
 
 const CONNECTION_TEXTS = { connecting: "Connecting", live: "Live", lost: "Disconnected" };
-const LOST_TEXT = "The connection to the node is lost, so this page is out of date. Connecting again…";
+const LOST_TEXT =
+	"The connection to the node is lost, so this page is out of date. Connecting again… " +
+	"If the node has restarted, open the address that it has printed.";
 
 const view = byId("view");
 const panel = byId("panel");
