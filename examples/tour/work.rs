@@ -24,7 +24,7 @@ const SAFE_TIMEOUT: Duration = Duration::from_secs(1);
 pub async fn square(number: u64) -> (PeerId, u64);
 
 /// Returns the safe's contents. Calling it requires a ticket.
-#[mosaik::function("tour.safe", require_ticket = Jwt::with_key(key()))]
+#[mosaik::function("tour.safe", caller(require_ticket = Jwt::with_key(key())))]
 async fn open_safe() -> String;
 
 /// The key that signs and validates tickets. A real program would load it from a file.

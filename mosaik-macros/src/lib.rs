@@ -222,8 +222,9 @@ pub fn data(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `timeout = "5s"` | how long a call takes at most; else 30 s |
 /// | `concurrency = 32` | a handler refuses more calls at once, and their callers try another |
 /// | `idempotent = true` | a call whose response was lost may be retried at another handler |
-/// | `require = \|caller\| …` | whom the function serves; repeatable |
-/// | `require_ticket = validator` | what the tickets of a caller must pass; repeatable. Any peer can still serve the function, which `zone` prevents |
+/// | `require = \|peer\| …` | what callers and handlers must satisfy; repeatable |
+/// | `require_ticket = validator` | what the tickets of callers and handlers must pass; repeatable |
+/// | `caller(…)`, `handler(…)` | a `require` or `require_ticket` that only this side must satisfy |
 /// | `zone = "billing"` | the trust zone that it is in: a name that `network.zones()` knows, or a `TrustZone` |
 /// | `prefer = Preference::Spread` | which handler is called if there are several; else the nearest; repeatable |
 /// | `errors = "text"` | the function's error travels as text: for `anyhow::Error` and the like |

@@ -197,8 +197,8 @@ fn serve_with(model: &Model, types: &Types) -> TokenStream {
     let vis = &model.function.vis;
     let Types { request, response, error, item } = types;
     let handler = types.end(&private, "Handler");
-    let require = &model.require;
-    let require_ticket = &model.require_ticket;
+    let require = &model.of_callers.predicates;
+    let tickets = tickets(model);
     let concurrency = model.concurrency.iter();
     let zone = model.zone.iter();
 
@@ -233,10 +233,20 @@ fn serve_with(model: &Model, types: &Types) -> TokenStream {
                 .with_function_id(Self::INTENT)
                 #(.with_max_concurrent(#concurrency))*
                 #(.require(#require))*
-                #(.require_caller_ticket(#require_ticket))*
+                #tickets
                 #(.zone(#zone))*
                 .#serve(serve)
         }
+    }
+}
+
+/// Both builders name the validators of both sides, since the function's id derives from them.
+fn tickets(model: &Model) -> TokenStream {
+    let of_callers = &model.of_callers.validators;
+    let of_handlers = &model.of_handlers.validators;
+    quote! {
+        #(.require_caller_ticket(#of_callers))*
+        #(.require_handler_ticket(#of_handlers))*
     }
 }
 
@@ -244,7 +254,8 @@ fn callers(model: &Model, types: &Types) -> TokenStream {
     let private = model.krate.private();
     let vis = &model.function.vis;
     let caller = types.end(&private, "Caller");
-    let require_ticket = &model.require_ticket;
+    let require = &model.of_handlers.predicates;
+    let tickets = tickets(model);
     let prefer = &model.prefer;
     let zone = model.zone.iter();
     let timeout = model.timeout.iter().map(|timeout| {
@@ -252,7 +263,7 @@ fn callers(model: &Model, types: &Types) -> TokenStream {
         quote!(.with_call_timeout(#private::core::time::Duration::from_millis(#millis)))
     });
     let idempotent = model.idempotent.then(|| quote!(.idempotent()));
-    let restricted = (!model.require.is_empty()).then(|| quote!(.__restricted()));
+    let restricted = (!model.of_callers.predicates.is_empty()).then(|| quote!(.__restricted()));
 
     quote! {
         /// Returns a caller, which reaches any node that serves the function.
@@ -266,7 +277,8 @@ fn callers(model: &Model, types: &Types) -> TokenStream {
                 #idempotent
                 #restricted
                 #(.prefer(#prefer))*
-                #(.require_caller_ticket(#require_ticket))*
+                #(.require(#require))*
+                #tickets
                 #(.zone(#zone))*
                 .build()
         }

@@ -7,7 +7,7 @@ use syn::{
     TypeParamBound, parse_quote,
 };
 
-use super::parse::{ATTRIBUTE, FORM, Input};
+use super::parse::{ATTRIBUTE, FORM, Input, Requirements};
 use crate::{crate_path::CratePath, entry_fn::EntryFn, errors::Errors, intent::Intent};
 
 pub(super) struct Model {
@@ -16,8 +16,8 @@ pub(super) struct Model {
     pub(super) timeout: Option<Duration>,
     pub(super) concurrency: Option<Expr>,
     pub(super) idempotent: bool,
-    pub(super) require: Vec<Expr>,
-    pub(super) require_ticket: Vec<Expr>,
+    pub(super) of_callers: Requirements,
+    pub(super) of_handlers: Requirements,
     pub(super) zone: Option<Expr>,
     pub(super) prefer: Vec<Expr>,
     pub(super) errors_as_text: bool,
@@ -88,8 +88,8 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
         timeout: input.timeout,
         concurrency: input.concurrency,
         idempotent: input.idempotent,
-        require: input.require,
-        require_ticket: input.require_ticket,
+        of_callers: input.of_callers,
+        of_handlers: input.of_handlers,
         zone: input.zone,
         prefer: input.prefer,
         errors_as_text: input.errors_as_text,

@@ -18,11 +18,15 @@ pub(super) const FORM: &str = "async fn shout(text: String) -> Result<String, Sh
 
 const TIMEOUT: &str = "timeout = \"5s\"";
 const CONCURRENCY: &str = "concurrency = 32";
-const REQUIRE: &str = "require = |caller| caller.tags().contains(&TRUSTED)";
+const REQUIRE: &str = "require = |peer| peer.tags().contains(&TRUSTED)";
 const REQUIRE_TICKET: &str = "require_ticket = StaffOnly";
 const ZONE: &str = "zone = \"billing\"";
 const PREFER: &str = "prefer = Preference::Nearest";
 const ERRORS: &str = "errors = \"text\"";
+
+/// The options that may also be given for one side alone.
+const SIDE: &[Key] =
+    &[Key::exprs("require", REQUIRE), Key::exprs("require_ticket", REQUIRE_TICKET)];
 
 const SPEC: Spec = Spec {
     attribute: ATTRIBUTE,
@@ -33,6 +37,8 @@ const SPEC: Spec = Spec {
         Key::expr("idempotent", "idempotent = true"),
         Key::exprs("require", REQUIRE),
         Key::exprs("require_ticket", REQUIRE_TICKET),
+        Key::group("caller", SIDE, "caller(require_ticket = StaffOnly)"),
+        Key::group("handler", SIDE, "handler(require_ticket = StaffOnly)"),
         Key::expr("zone", ZONE),
         Key::exprs("prefer", PREFER),
         Key::expr("errors", ERRORS),
@@ -46,15 +52,36 @@ pub(super) struct Input {
     pub(super) timeout: Option<Duration>,
     pub(super) concurrency: Option<Expr>,
     pub(super) idempotent: bool,
-    /// The predicates that callers must satisfy.
-    pub(super) require: Vec<Expr>,
-    /// The validators that callers' tickets must pass.
-    pub(super) require_ticket: Vec<Expr>,
+    pub(super) of_callers: Requirements,
+    pub(super) of_handlers: Requirements,
     pub(super) zone: Option<Expr>,
     pub(super) prefer: Vec<Expr>,
     /// True if the function's error is sent as text.
     pub(super) errors_as_text: bool,
     pub(super) function: EntryFn,
+}
+
+/// The predicates and the validators that the nodes of one side must pass.
+#[derive(Clone, Default)]
+pub(super) struct Requirements {
+    pub(super) predicates: Vec<Expr>,
+    pub(super) validators: Vec<Expr>,
+}
+
+impl Requirements {
+    /// Adds those of a list of options.
+    fn with(mut self, options: Option<&Options>, errors: &mut Errors) -> Self {
+        let Some(options) = options else { return self };
+
+        for expr in options.exprs("require_ticket") {
+            let validator = values::validator(expr, "require_ticket", REQUIRE_TICKET, errors);
+            self.validators.extend(validator.cloned());
+        }
+        for expr in options.exprs("require") {
+            self.predicates.extend(values::callable(expr, "require", REQUIRE, errors).cloned());
+        }
+        self
+    }
 }
 
 pub(super) fn parse(
@@ -72,16 +99,9 @@ pub(super) fn parse(
     let idempotent =
         options.expr("idempotent").and_then(|expr| values::boolean(expr, "idempotent", errors));
 
-    let require_ticket = options
-        .exprs("require_ticket")
-        .filter_map(|expr| {
-            values::validator(expr, "require_ticket", REQUIRE_TICKET, errors).cloned()
-        })
-        .collect();
-    let require = options
-        .exprs("require")
-        .filter_map(|expr| values::callable(expr, "require", REQUIRE, errors).cloned())
-        .collect();
+    let of_both = Requirements::default().with(Some(&options), errors);
+    let of_callers = of_both.clone().with(options.group("caller"), errors);
+    let of_handlers = of_both.with(options.group("handler"), errors);
     let prefer = options.exprs("prefer").filter_map(|expr| preference(expr, errors)).collect();
 
     let errors_as_text = options.expr("errors").is_some_and(|expr| errors_as_text(expr, errors));
@@ -92,8 +112,8 @@ pub(super) fn parse(
         timeout,
         concurrency,
         idempotent: idempotent.unwrap_or(false),
-        require,
-        require_ticket,
+        of_callers,
+        of_handlers,
         zone: options.expr("zone").and_then(|expr| values::zone(expr, ZONE, errors)).cloned(),
         prefer,
         errors_as_text,

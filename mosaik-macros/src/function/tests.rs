@@ -17,9 +17,11 @@ fn a_function_with_every_option() {
         timeout = "5s",
         concurrency = 32,
         idempotent = true,
-        require = |caller| caller.tags().contains(&TRUSTED),
+        require = |peer| peer.tags().contains(&TRUSTED),
         prefer = Preference::Tag(EUROPE),
         require_ticket = StaffOnly,
+        caller(require_ticket = Clerks, require = is_clerk),
+        handler(require_ticket = Servers, require = is_server),
         zone = "billing",
     );
     assert_snapshot!(pretty(function(attribute, item)));

@@ -88,7 +88,7 @@ mod text {
     }
 
     /// A fallible function: parses `path` as a number.
-    #[mosaik::function("tests.load", errors = "text", require = |peer| !peer.tags().is_empty())]
+    #[mosaik::function("tests.load", errors = "text", caller(require = |peer| !peer.tags().is_empty()))]
     pub async fn load(path: String) -> anyhow::Result<u64> {
         path.parse().map_err(|error| anyhow::Error::from(error).context("no number"))
     }

@@ -16,38 +16,81 @@ async fn open() -> u8 {
     0
 }
 
-#[mosaik::function("guards.stage", require_ticket = DryRun(staff()))]
+#[mosaik::function("guards.stage", caller(require_ticket = DryRun(staff())))]
 async fn dry() -> u8 {
     1
 }
 
-#[mosaik::function("guards.stage", require_ticket = staff())]
+#[mosaik::function("guards.stage", caller(require_ticket = staff()))]
 async fn required() -> u8 {
     2
 }
 
+#[mosaik::function(
+    "guards.stage",
+    caller(require_ticket = staff()),
+    handler(require_ticket = DryRun(staff()))
+)]
+async fn handlers_dry() -> u8 {
+    3
+}
+
+#[mosaik::function("guards.stage", require_ticket = staff())]
+async fn both_required() -> u8 {
+    4
+}
+
 fn serve(stage: u8, node: &Network) -> Handler<(), u8> {
-    [open::serve, dry::serve, required::serve][usize::from(stage)](node).unwrap()
+    let stages =
+        [open::serve, dry::serve, required::serve, handlers_dry::serve, both_required::serve];
+    stages[usize::from(stage)](node).unwrap()
 }
 
-fn callers(node: &Network) -> [Caller<(), u8>; 3] {
-    [open::caller(node), dry::caller(node), required::caller(node)]
+fn callers(node: &Network) -> [Caller<(), u8>; 5] {
+    [
+        open::caller(node),
+        dry::caller(node),
+        required::caller(node),
+        handlers_dry::caller(node),
+        both_required::caller(node),
+    ]
 }
 
-#[mosaik::network_test(sim)]
+#[mosaik::network_test(sim, timeout = "1h")]
 async fn neighbouring_stages_of_a_function_reach_each_other(server: Network, user: Network) {
     issue(&staff(), &server);
     issue(&staff(), &user);
     let callers = [callers(&user), callers(&server)];
 
-    for served in [0, 1, 2, 1, 0] {
+    for served in [0, 1, 2, 3, 4, 3, 2, 1, 0] {
         let _handler = serve(served, &server);
         for (stage, caller) in callers.iter().flat_map(|of_node| (0_u8..).zip(of_node)) {
-            let expected = (stage.abs_diff(served) <= 1).then_some(served);
+            // Both dry runs have the id of the stage between them.
+            let is_reached =
+                stage.abs_diff(served) <= 1 || matches!((stage, served), (1, 3) | (3, 1));
+            let expected = is_reached.then_some(served);
             assert_eq!(caller.call(()).await.ok(), expected, "{stage} calls {served}");
         }
     }
     assert!(server.discovery().me().functions().is_empty());
+}
+
+#[mosaik::function("guards.stage", require_ticket = DryRun(staff()))]
+async fn both_dry() -> u8 {
+    5
+}
+
+#[mosaik::network_test(sim)]
+async fn dry_run_of_both_sides_reaches_the_open_and_the_required_function(node: Network) {
+    issue(&staff(), &node);
+    for stage in [0, 4] {
+        let handler = serve(stage, &node);
+        assert_eq!(both_dry::caller(&node).call(()).await.unwrap(), stage);
+        drop(handler);
+
+        let _handler = both_dry::serve(&node).unwrap();
+        assert_eq!(callers(&node)[usize::from(stage)].call(()).await.unwrap(), 5);
+    }
 }
 
 #[mosaik::network_test(sim)]

@@ -59,6 +59,18 @@ async fn ticketed() {}
 #[mosaik::function("guards.call", require = is_staff)]
 async fn tagged() {}
 
+#[mosaik::function("guards.call", caller(require_ticket = staff()))]
+async fn for_staff() {}
+
+#[mosaik::function("guards.call", handler(require_ticket = staff()))]
+async fn by_staff() {}
+
+#[mosaik::function("guards.call", caller(require = is_staff))]
+async fn for_tagged() {}
+
+#[mosaik::function("guards.call", handler(require = is_staff))]
+async fn by_tagged() {}
+
 #[mosaik::function("guards.call", zone = "staff")]
 async fn zoned() {}
 
@@ -214,20 +226,6 @@ fn each_declaration_holds_on_each_route() {
         ]
     }
     table! {
-        ticketed: USER, tagged: USER, zoned: BOTH,
-        AmongStaff: BOTH, ByStaff: SERVER, ForStaff: USER => |server, user| [
-            call::<D>(server, user).await,
-        ]
-    }
-    table! {
-        ticketed: USER, tagged: USER, zoned: BOTH => |server, user| [
-            {
-                let _handler = D::serve(server).unwrap();
-                until(async || D::caller(user).call(()).await.is_ok()).await;
-            },
-        ]
-    }
-    table! {
         StaffOnly: BOTH, InZone: BOTH => |server, user| [
             bond::<D>(&D::join(server, key()), &D::join(user, key())).await,
             bond::<D>(&builder::<D>(server).join(), &builder::<D>(user).try_join().unwrap()).await,
@@ -291,6 +289,48 @@ fn each_declaration_holds_on_each_route() {
 }
 
 #[test]
+fn function_checks_both_sides_unless_it_names_one() {
+    table! {
+        ticketed: BOTH, tagged: BOTH, zoned: BOTH,
+        for_staff: USER, for_tagged: USER, by_staff: SERVER, by_tagged: SERVER,
+        AmongStaff: BOTH, ByStaff: SERVER, ForStaff: USER => |server, user| [
+            call::<D>(server, user).await,
+        ]
+    }
+    table! {
+        ticketed: BOTH, tagged: BOTH, zoned: BOTH => |server, user| [
+            {
+                let _handler = D::serve(server).unwrap();
+                until(async || D::caller(user).call(()).await.is_ok()).await;
+            },
+        ]
+    }
+}
+
+#[mosaik::pipeline("guards.line", into = ticketed)]
+async fn line(item: ());
+
+#[test]
+fn stage_of_a_pipeline_checks_both_sides() {
+    table! {
+        ticketed: BOTH => |server, user| [
+            {
+                let _handler = D::serve(server).unwrap();
+                let pipeline = line::open(user);
+                pipeline.submit(()).await.unwrap().await.unwrap();
+            },
+        ]
+    }
+}
+
+#[mosaik::network_test(sim)]
+async fn ticket_of_callers_alone_keeps_the_released_id(node: Network) {
+    // The id of `#[function("guards.call", require_ticket = staff())]` in 0.1.5.
+    let released = "fc444d90fe09880045592580b8198582bc2f5137b6c2ad0b612303f18fcf2440";
+    assert_eq!(for_staff::serve(&node).unwrap().function_id().to_string(), released);
+}
+
+#[test]
 fn declared_peer_refuses_a_stranger_that_opens_the_bare_id() {
     table! {
         SecondName: USER => |server, user| [
@@ -298,7 +338,7 @@ fn declared_peer_refuses_a_stranger_that_opens_the_bare_id() {
         ]
     }
     table! {
-        tagged: USER => |server, user| [
+        for_tagged: USER => |server, user| [
             {
                 let _handler = D::serve(server).unwrap();
                 let caller: Caller<(), ()> = user.functions().caller().with_function_id(D::ID).build();
