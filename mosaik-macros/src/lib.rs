@@ -107,7 +107,7 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `expected_founders = 20` | the most nodes that may start a strict group together; a majority of them founds it. Needed above 5 with `quorum = 3` |
 /// | `snapshot_every = 20_000` | commands after which the state is saved and the log cut |
 /// | `require_ticket = validator` | what the tickets of members must pass; repeatable, all must be passed |
-/// | `clients = validator` | also admits clients without the key or the members' tickets, if their tickets pass this; repeatable |
+/// | `clients = validator` | also admits clients without the key or the members' tickets, if their tickets pass this; repeatable. It needs `require_ticket` or `zone` |
 /// | `require_cursor_ticket = validator` | what a client's tickets must pass to take, move or remove a subscriber's cursor; repeatable |
 /// | `zone = "billing"` | the trust zone that it is in: a name that `network.zones()` knows, or a `TrustZone` |
 /// | `consensus = ConsensusConfig::fast()` | how patient members are with each other |
@@ -162,7 +162,7 @@ pub fn group_state(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `expected_founders = 20` | the most writers that may start it together, with a strict quorum; a majority of them founds it. Needed above 5 with `quorum = 3` |
 /// | `snapshot_every = 20_000` | writes after which the state is saved and the log cut |
 /// | `require_ticket = validator` | what the tickets of members must pass; repeatable, all must be passed |
-/// | `clients = validator` | also admits clients without the members' tickets, if their tickets pass this; repeatable |
+/// | `clients = validator` | also admits clients without the members' tickets, if their tickets pass this; repeatable. It needs `require_ticket` or `zone` |
 /// | `require_cursor_ticket = validator` | what a client's tickets must pass to take, move or remove a subscriber's cursor; repeatable |
 /// | `zone = "billing"` | the trust zone that it is in: a name that `network.zones()` knows, or a `TrustZone` |
 /// | `consensus = ConsensusConfig::fast()` | how patient members are with each other |

@@ -178,7 +178,7 @@ pub(super) fn of_definition(tokens: TokenStream, errors: &mut Errors) -> (Option
         },
         snapshot_every: count("snapshot_every", SNAPSHOT_EVERY, errors),
         require_ticket: validators(&options, "require_ticket", REQUIRE_TICKET, errors),
-        clients: validators(&options, "clients", CLIENTS, errors),
+        clients: clients(&options, errors),
         require_cursor_ticket: validators(
             &options,
             "require_cursor_ticket",
@@ -256,6 +256,24 @@ fn refuse_with_shards(options: &Options, settings: &Settings, errors: &mut Error
             errors.at(key, format!("{reason}: remove `{name}`"));
         }
     }
+}
+
+/// Reads `clients`. Such clients recognize members only by the members' tickets.
+pub(crate) fn clients(options: &Options, errors: &mut Errors) -> Vec<Expr> {
+    let clients = validators(options, "clients", CLIENTS, errors);
+
+    // With `shards`, the option is refused for another reason.
+    let is_unchecked = options.lacks("require_ticket") && options.lacks("zone");
+    if !clients.is_empty() && is_unchecked && options.lacks("shards") {
+        errors.at(
+            options.key("clients"),
+            format!(
+                "any peer could pose as a member to these clients: add `{REQUIRE_TICKET}` for the \
+                 members. A running group begins with `require_ticket = DryRun(StaffOnly)`"
+            ),
+        );
+    }
+    clients
 }
 
 pub(crate) fn validators(

@@ -236,3 +236,20 @@ fn methods_of_group(path: PathBuf) -> Vec<String> {
     };
     blocks.flatten().filter_map(method).collect()
 }
+
+#[test]
+fn clients_need_a_check_of_the_members() {
+    let item = quote!(
+        struct Shop {
+            seats: Map<u8, u8>,
+        }
+    );
+    for expand in [group_state, crate::replicated::replicated] {
+        let errors = |more: TokenStream| {
+            messages(expand(quote!(quorum = 1, clients = A, #more), item.clone()))
+        };
+        assert!(errors(quote!()).concat().contains("pose as a member"));
+        assert_eq!(errors(quote!(require_ticket = B)).concat(), "");
+        assert_eq!(errors(quote!(zone = "staff")).concat(), "");
+    }
+}

@@ -86,7 +86,7 @@ pub(super) fn parse(
         storage: options.expr("storage").and_then(|expr| options::storage(expr, errors)),
         snapshot_every: count("snapshot_every", SNAPSHOT_EVERY, errors),
         require_ticket: options::validators(&options, "require_ticket", REQUIRE_TICKET, errors),
-        clients: options::validators(&options, "clients", options::CLIENTS, errors),
+        clients: options::clients(&options, errors),
         require_cursor_ticket: options::validators(
             &options,
             "require_cursor_ticket",

@@ -9,7 +9,7 @@ use mosaik::{
 
 use super::{builder, customers, issue, staff, within};
 
-#[mosaik::group_state("guards.shop", quorum = 1, clients = customers(), require_cursor_ticket = staff())]
+#[mosaik::group_state("guards.shop", quorum = 1, require_ticket = staff(), clients = customers(), require_cursor_ticket = staff())]
 #[derive(Clone, Default)]
 struct Shop {
     #[outbox]
@@ -36,7 +36,7 @@ async fn take(mut subscription: Subscription<u8>) -> Result<u8, OutboxError> {
 #[mosaik::network_test(sim)]
 async fn client_changes_the_cursors_of_an_outbox_only_with_the_ticket(nodes: [Network; 3]) {
     nodes[1..].iter().for_each(|node| issue(&customers(), node));
-    issue(&staff(), &nodes[1]);
+    nodes[..2].iter().for_each(|node| issue(&staff(), node));
     let member = builder::<Shop>(&nodes[0]).join();
     let [mailer, customer] = [1, 2].map(|node| Shop::client_by_ticket(&nodes[node], *member.id()));
     within(customer.online()).await;

@@ -75,7 +75,7 @@ async fn builder_replaces_declared_values_and_adds_to_requirements(node: Network
 
 #[mosaik::network_test(sim)]
 async fn second_member_fails_if_the_first_lacks_its_validators(node: Network) {
-    let open = || builder::<Open>(&node);
+    let open = || builder::<Open>(&node).require_ticket(DryRun(customers()));
     let _first = open().admit_clients(customers()).join();
 
     for (second, option) in [
@@ -106,11 +106,14 @@ mosaik::collection!(Salaries = Map<u8, u8>, "guards.map", require_ticket: staff(
 
 #[mosaik::network_test(sim)]
 async fn second_collection_fails_if_the_first_lacks_its_validators(node: Network) {
-    let _first = Map::<u8, u8>::writer(&node, "guards.map");
-    let config = CollectionConfig::default().admit_clients(staff());
-    let with_clients = Map::writer_with_config(&node, "guards.map", config);
+    let config = || CollectionConfig::default().require_ticket(DryRun(customers()));
+    let _first = Map::<u8, u8>::writer_with_config(&node, "guards.map", config());
+    let with_clients =
+        Map::writer_with_config(&node, "guards.map", config().admit_clients(staff()));
 
-    for (second, option) in [(Salaries::writer(&node), "validators"), (with_clients, "clients")] {
+    for (second, option) in
+        [(Salaries::writer(&node), "validators"), (with_clients, "another clients")]
+    {
         let error = second.insert(1, 1).await.unwrap_err().to_string();
         assert!(error.contains(option), "{error}");
     }

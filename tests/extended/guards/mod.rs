@@ -1,5 +1,6 @@
 //! Declared requirements hold on every route, and refuse whom the guide says.
 
+mod clients;
 mod cursors;
 mod dry_runs;
 mod handles;
@@ -9,7 +10,7 @@ mod secret_ids;
 use mosaik::{
     Network,
     groups::{GroupBuilder, GroupKey, Quorum, StateMachine},
-    tickets::{Expiration, SharedKey},
+    tickets::{DryRun, Expiration, SharedKey},
 };
 use mosaik_tests::secs;
 
@@ -57,5 +58,6 @@ macro_rules! counter {
 
 counter!(Open,);
 counter!(StaffOnly, require_ticket = staff());
-counter!(StaffClients, clients = staff());
+counter!(StaffClients, require_ticket = DryRun(staff()), clients = staff());
+counter!(ServesCustomers, require_ticket = staff(), clients = customers());
 counter!(InZone, zone = "staff");

@@ -8,7 +8,9 @@ use mosaik::{
     testing::reconfigure,
     tickets::DryRun,
 };
-use mosaik_extended_tests::ledger::{KEY, Ledger, LedgerCommand, LedgerSettings, employ, staff};
+use mosaik_extended_tests::ledger::{
+    KEY, Ledger, LedgerCommand, LedgerSettings, TicketStage, employ, staff,
+};
 use mosaik_tests::{secs, within};
 use tokio::time::{sleep, timeout};
 
@@ -50,10 +52,12 @@ async fn method_refuses_each_caller_without_its_ticket(nodes: [Network; 4]) {
 
 #[mosaik::network_test(sim, seed = 1)]
 async fn dry_run_admits_no_client_without_the_key(nodes: [Network; 2]) {
-    let settings = LedgerSettings { quorum: 1, ..LedgerSettings::FIRST };
+    let settings = LedgerSettings { quorum: 1, tickets: TicketStage::Required };
     let member = settings.builder(&nodes[0]).admit_clients(DryRun(staff())).join();
     member.when().online().await;
-    assert!(Ledger::client_by_ticket(&nodes[1], *member.id()).pay(1).await.is_err());
+
+    let client = settings.builder(&nodes[1]).client_by_ticket(*member.id());
+    assert!(client.execute(LedgerCommand::Pay { id: 1 }).await.is_err());
 }
 
 #[mosaik::network_test(sim, disk, seed = 1)]

@@ -8,12 +8,14 @@ use mosaik::{
     collections::{Error, Map},
     groups::{CommandError, Connect, GroupKey, QueryError, Quorum, RequestRefusal},
     testing::{self, LinkQuality, assert_no_divergence},
-    tickets::{Expiration, SharedKey, TrustZone},
+    tickets::{DryRun, Expiration, SharedKey, TrustZone},
 };
 use mosaik_tests::{Counter, node_log::NodeLog};
 use tokio::time::{Instant, sleep};
 
-use super::{Journal, found, journals, key, pass, position, resume, within};
+use super::{
+    Journal, JournalCommand, JournalQuery, found, journals, key, pass, position, resume, within,
+};
 
 fn issue(key: &SharedKey, node: &Network) {
     node.discovery().add_ticket(key.issue(&node.local().id(), Expiration::Never)).unwrap();
@@ -176,9 +178,14 @@ async fn client_needs_the_key_and_the_members_tickets_or_its_own_ticket(nodes: [
 #[mosaik::network_test(sim, seed = 1)]
 async fn group_without_clients_admits_nobody_by_its_id(nodes: [Network; 4]) {
     let members = journals(&nodes).await;
-    let client = Journal::client_by_ticket(&nodes[3], *members[0].id());
-    assert!(matches!(within(client.write(1)).await, Err(CommandError::Offline(_))));
-    assert!(matches!(within(client.lines()).await, Err(QueryError::Offline(_))));
+    let builder = nodes[3].groups().with_key(key()).with_state_machine(Journal::default());
+    let builder = builder.require_ticket(DryRun(SharedKey::new("members")));
+    let client = builder.client_by_ticket(*members[0].id());
+
+    let written = within(client.execute(JournalCommand::Write { line: 1 })).await;
+    assert!(matches!(written, Err(CommandError::Offline(_))));
+    let read = within(client.query(JournalQuery::Lines {})).await;
+    assert!(matches!(read, Err(QueryError::Offline(_))));
 }
 
 #[mosaik::network_test(sim, seed = 1)]

@@ -94,6 +94,8 @@ impl CollectionConfig {
 
     /// Also admits [clients](crate::collections::CollectionClient) that lack the members' tickets, if they hold one that
     /// this validator accepts. They must pass every such validator, and those of the trust zone.
+    ///
+    /// It needs [`require_ticket`](Self::require_ticket) or a zone, without which the collection does not open.
     pub fn admit_clients(mut self, validator: impl TicketValidator) -> Self {
         self.client_tickets.admission.push(tickets::required(validator));
         self

@@ -172,6 +172,12 @@ pub enum JoinError {
         "an outbox needs a strict group, since a replay would renumber its items: set a strict quorum"
     )]
     ElasticOutbox,
+    /// The group admits clients by their tickets, and requires none of its members.
+    #[error(
+        "any peer could pose as a member to the clients that it admits by ticket: add `require_ticket` \
+         for the members, in a running group first with a `DryRun`"
+    )]
+    UncheckedMembers,
     /// The type has `shards`, and so is no single group.
     #[error("its type has `shards`, and is no single group: open it with `Network::host`")]
     NotSingle,
@@ -537,6 +543,9 @@ impl<M> GroupBuilder<'_, M> {
 
     /// Admits [clients](Client) without the key, if they have a ticket that this validator accepts. With
     /// several validators, they must pass each, and those of the group's trust zone.
+    ///
+    /// Such clients recognize members only by their tickets. So without
+    /// [`require_ticket`](Self::require_ticket) or a zone, joining fails with [`JoinError::UncheckedMembers`].
     pub fn admit_clients(mut self, validator: impl TicketValidator) -> Self {
         self.options.client_tickets.admission.push(tickets::required(validator));
         self
@@ -627,7 +636,8 @@ impl<M: StateMachine> GroupBuilder<'_, M> {
     }
 
     /// Like [`client`](Self::client) for the group with this id, which must
-    /// [admit clients](Self::admit_clients) by their tickets. The builder's key is not used.
+    /// [admit clients](Self::admit_clients) by their tickets. The builder's key is not used, so give it the
+    /// members' [`require_ticket`](Self::require_ticket) or zone: without either, the client calls nobody.
     #[must_use]
     pub fn client_by_ticket(self, group: GroupId) -> Client<M> {
         self.into_client(Some(group))
@@ -662,6 +672,9 @@ pub(crate) fn check(config: &GroupConfig) -> Result<(), JoinError> {
     config.consensus.check()?;
     if config.multiplicity == Multiplicity::Family {
         return Err(JoinError::NotSingle);
+    }
+    if config.validators.is_empty() && !config.client_tickets.admission.is_empty() {
+        return Err(JoinError::UncheckedMembers);
     }
     if !config.formats.has_rising_versions() {
         return Err(JoinError::Migration);

@@ -60,7 +60,11 @@ pub(crate) enum ClientError {
     NotServed,
     #[error("is announced by a peer that lacks its key")]
     Unproved,
-    #[error("is elastic, and this client expects a strict quorum; declare it as its members do")]
+    #[error(
+        "requires no ticket of its members, so any peer could pose as one to this client; give the client the members' `require_ticket`"
+    )]
+    UncheckedMembers,
+    #[error("has no strict quorum, and this client expects one; declare it as its members do")]
     NotStrict,
     #[error("{FOUNDED_ANEW}")]
     FoundedAnew,
@@ -80,7 +84,7 @@ pub(crate) enum ClientError {
 impl ClientError {
     /// Returns true if only a change of the client's key, tickets or declaration helps, or other members.
     pub(super) fn is_refusal(&self) -> bool {
-        matches!(self, Self::Refused | Self::NotStrict | Self::FoundedAnew)
+        matches!(self, Self::Refused | Self::NotStrict | Self::FoundedAnew | Self::UncheckedMembers)
     }
 
     pub(super) fn label(&self) -> &'static str {
@@ -89,7 +93,9 @@ impl ClientError {
             Self::Offline | Self::NoState(_) => "no_leader",
             // A member that stops lacks the function too.
             Self::Unreachable(_) | Self::NotServed => "unreachable",
-            Self::Refused | Self::NotStrict | Self::FoundedAnew => "refused",
+            Self::Refused | Self::NotStrict | Self::FoundedAnew | Self::UncheckedMembers => {
+                "refused"
+            }
             Self::NotYet => "version",
             Self::Unanswerable(_) | Self::Encoding(_) | Self::Request(_) => "request",
         }
@@ -228,7 +234,19 @@ impl ClientConnection {
         }
     }
 
+    /// Returns true for a client by ticket that requires none of the members. That of a collection has a key,
+    /// but one that follows from the collection's name.
+    fn trusts_any_peer(&self) -> bool {
+        let config = self.core.config();
+        let is_by_ticket = self.key.is_none() || !config.client_tickets.admission.is_empty();
+        is_by_ticket && config.validators.is_empty()
+    }
+
     pub(crate) async fn greet(&self, peer: PeerId) -> Result<MemberContact, ClientError> {
+        if self.trusts_any_peer() {
+            return Err(ClientError::UncheckedMembers);
+        }
+
         let proof_of = |context, key: AccessKey| {
             Some(KeyProof::new(context, &key.or(self.key?), &self.core.local(), &peer))
         };
