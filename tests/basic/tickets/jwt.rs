@@ -72,24 +72,6 @@ fn tokens_of_pyjwt_pass() {
     }
 }
 
-#[test]
-fn unchecked_audience_is_logged_once() {
-    let log = NodeLog::listen();
-    let key = Hs256::new([5; 32]);
-    let office = JwtTicketBuilder::new(key).expires_at(Expiration::in_1h());
-    let holder = |office: &JwtTicketBuilder| {
-        PeerEntry::new("net", subject()).add_ticket(office.build(&subject()))
-    };
-    let (jwt, addressed) = (Jwt::with_key(key), holder(&office.clone().audience("billing")));
-    holder(&office).validate_ticket(&jwt).unwrap();
-    addressed.validate_ticket(&jwt.clone().allow_audience("billing")).unwrap();
-    assert_eq!(log.lines(), "");
-    for jwt in [jwt.clone(), jwt] {
-        addressed.validate_ticket(&jwt).unwrap();
-    }
-    assert_eq!(log.count(r#"a token for the audience "billing""#), 1, "{}", log.lines());
-}
-
 /// Returns a JWK set of HMAC keys, each of which repeats one base64 digit.
 fn key_set(digits: &[&str]) -> String {
     let key = |digit: &&str| json!({ "kty": "oct", "alg": "HS256", "k": digit.repeat(44) });

@@ -10,7 +10,7 @@ use mosaik::{
 use mosaik_tests::{lone, private_dir, unique_name};
 use serde_json::Value;
 
-use super::{RunningCommand, as_json, assert_has, fails, mosaik, observing, outcome, succeeds};
+use super::{RunningCommand, as_json, assert_has, fails, mosaik, observing, succeeds};
 
 #[tokio::test]
 async fn ticket_is_issued_shown_and_verified() {
@@ -34,8 +34,9 @@ async fn ticket_is_issued_shown_and_verified() {
     let issue = format!("ticket issue {id} --key hs.key --audience shop --issuer");
     write("ticket", &succeeds(run(&issue).args(["\"office\"", "--expires-in", "1h\r"])).await);
     let verify = "ticket verify ticket --key hs.key --issuer office";
-    assert_has(&outcome(&mut run(verify)).await.2, &["a validator that names no audience"]);
-    fails(run(verify).arg("--strict-audience\r"), "its audience is not accepted").await;
+    fails(&mut run(verify), "its audience is not accepted").await;
+    succeeds(run(verify).args(["--audience", "shop"])).await;
+    succeeds(run(verify).arg("--any-audience\r")).await;
 
     let ed = "--algorithm eddsa";
     for (signs, verifies, algorithm) in [

@@ -11,12 +11,7 @@ mod refusal;
 mod tests;
 mod token;
 
-use std::{
-    collections::BTreeMap,
-    fmt,
-    sync::{Arc, Once},
-    time::Duration,
-};
+use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
 use chrono::{DateTime, TimeDelta, Utc};
 use serde_json::Value;
@@ -43,7 +38,8 @@ const SPEC_CLAIMS: [&str; 5] = ["iss", "sub", "aud", "exp", "nbf"];
 /// Passes peers that show a JSON Web Token (RFC 7519) which one of its keys has signed.
 ///
 /// A token is valid for the peer named in its `sub` claim until its `exp` claim, so a copy is
-/// useless to other peers. Further checks are opt-in. A token over 8 KiB is refused.
+/// useless to other peers. A token with an `aud` claim passes only for an [allowed](Self::allow_audience)
+/// audience. Further checks are opt-in. A token over 8 KiB is refused.
 ///
 /// | algorithm | key |
 /// | --- | --- |
@@ -83,9 +79,7 @@ pub struct Jwt {
     subject: Option<String>,
     issuers: Vec<String>,
     audiences: Vec<String>,
-    is_audience_strict: bool,
-    /// Logs the first token that passes with an unchecked `aud`; shared by clones.
-    audience_warning: Arc<Once>,
+    unnamed_audience: UnnamedAudience,
     claims: BTreeMap<String, Value>,
     is_expiry_optional: bool,
     are_spec_claims_required: bool,
@@ -93,6 +87,15 @@ pub struct Jwt {
     max_age: Option<Duration>,
     /// The results of signature checks, shared by clones.
     cache: Arc<Cache<Result<Claims, JwtRefusal>>>,
+}
+
+/// The rule for a token that has an audience, at a validator that names none.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum UnnamedAudience {
+    Refused,
+    /// Like `Refused`, with a signature of its own.
+    Strict,
+    Allowed,
 }
 
 impl Jwt {
@@ -106,8 +109,7 @@ impl Jwt {
             subject: None,
             issuers: Vec::new(),
             audiences: Vec::new(),
-            is_audience_strict: false,
-            audience_warning: Arc::new(Once::new()),
+            unnamed_audience: UnnamedAudience::Refused,
             claims: BTreeMap::new(),
             is_expiry_optional: false,
             are_spec_claims_required: false,
@@ -167,7 +169,8 @@ impl Jwt {
         self
     }
 
-    /// The claims `iss`, `sub`, `aud`, `exp` and `nbf` must all be present, with any value.
+    /// The claims `iss`, `sub`, `aud`, `exp` and `nbf` must all be present. So [allow](Self::allow_audience)
+    /// an audience too.
     #[must_use]
     pub const fn require_spec_claims(mut self) -> Self {
         self.are_spec_claims_required = true;
@@ -181,19 +184,27 @@ impl Jwt {
         self
     }
 
-    /// Adds an accepted audience; the `aud` claim must contain one. If none is added, a token for any
-    /// audience passes, and the first is logged as a warning; see [`Jwt::strict_audience`].
+    /// Adds an accepted audience; the `aud` claim must contain one. If none is added, a token that has this
+    /// claim is refused, as RFC 7519, section 4.1.3, requires: it was issued for another service.
     #[must_use]
     pub fn allow_audience(mut self, audience: impl Into<String>) -> Self {
         self.audiences.push(audience.into());
         self
     }
 
-    /// Refuses tokens that have an `aud` claim although no audience is allowed, as RFC 7519, section
-    /// 4.1.3, requires: they were issued for another service.
+    /// Passes tokens that were issued for any service, unless [`Jwt::allow_audience`] names one. It does not
+    /// change the signature.
+    #[must_use]
+    pub const fn allow_any_audience(mut self) -> Self {
+        self.unnamed_audience = UnnamedAudience::Allowed;
+        self
+    }
+
+    /// Refuses tokens for other services, as the default does. It is part of the signature, so a program that
+    /// calls it must go on doing so to keep the ids of its functions and zones.
     #[must_use]
     pub const fn strict_audience(mut self) -> Self {
-        self.is_audience_strict = true;
+        self.unnamed_audience = UnnamedAudience::Strict;
         self
     }
 
@@ -223,22 +234,11 @@ impl Jwt {
         let claims = (*read).as_ref().map_err(|refusal| *refusal)?;
 
         self.check_claims(claims, peer)?;
-        let until = self.check_dates(claims, clock::now())?;
+        self.check_dates(claims, clock::now())
+    }
 
-        if let Some(audience) = claims.get("aud")
-            && !self.names_audience()
-        {
-            if self.is_audience_strict {
-                return Err(JwtRefusal::Audience);
-            }
-            self.audience_warning.call_once(|| {
-                tracing::warn!(
-                    "a token for the audience {audience} has passed a validator that names no \
-                     audience: call `allow_audience`, or `strict_audience` to refuse such tokens"
-                );
-            });
-        }
-        Ok(until)
+    fn refuses_every_audience(&self) -> bool {
+        !self.names_audience() && self.unnamed_audience != UnnamedAudience::Allowed
     }
 
     fn names_audience(&self) -> bool {
@@ -269,6 +269,9 @@ impl Jwt {
         if !self.audiences.is_empty()
             && !claims.texts("aud").any(|audience| allows(&self.audiences, audience))
         {
+            return Err(JwtRefusal::Audience);
+        }
+        if claims.has("aud") && self.refuses_every_audience() {
             return Err(JwtRefusal::Audience);
         }
 
@@ -340,7 +343,7 @@ impl TicketValidator for Jwt {
 
         let mut options = options.join("\n");
         // Only where it has an effect, so that other signatures stay.
-        if self.is_audience_strict && !self.names_audience() {
+        if self.unnamed_audience == UnnamedAudience::Strict && !self.names_audience() {
             options.push_str("\nstrict audience");
         }
         Self::CLASS.derive(options)
@@ -355,6 +358,10 @@ impl TicketValidator for Jwt {
     }
 
     fn fault(&self) -> Option<&'static str> {
+        if self.are_spec_claims_required && self.refuses_every_audience() {
+            return Some("it requires an audience, and allows none: call `allow_audience`");
+        }
+
         let faults: Option<Vec<_>> = self.current_keys().iter().map(VerifyingKey::fault).collect();
         Some(faults?.first().copied().unwrap_or("its JWK set has no usable key: add one"))
     }

@@ -136,7 +136,7 @@ fn changed_token_does_not_pass() {
 
 #[test]
 fn claims_are_checked_only_if_required() {
-    let jwt = || Jwt::with_key(SECRET);
+    let jwt = || Jwt::with_key(SECRET).allow_any_audience();
     let with_claims = issuer().issuer("office").audience("net").audience("other").claim("level", 3);
     assert!(of_builder(&jwt(), &with_claims).is_ok(), "nobody has asked");
     for (jwt, expected) in [

@@ -47,9 +47,9 @@ pub struct TicketRequirement {
     /// An accepted audience; may be repeated
     #[arg(long, value_parser = files::name, requires = "key")]
     audience: Vec<String>,
-    /// Without --audience, refuse a token that names one
-    #[arg(long, requires = "key")]
-    strict_audience: bool,
+    /// Accept a token for any audience. Without this or --audience, one that names an audience is refused
+    #[arg(long, requires = "key", conflicts_with = "audience")]
+    any_audience: bool,
 }
 
 pub enum IssuerKey {
@@ -150,7 +150,7 @@ impl TicketRequirement {
             false => self.key.jwt(&text)?,
         };
 
-        let jwt = if self.strict_audience { jwt.strict_audience() } else { jwt };
+        let jwt = if self.any_audience { jwt.allow_any_audience() } else { jwt };
         let jwt = self.issuer.iter().fold(jwt, Jwt::allow_issuer);
         Ok(Some(Arc::new(self.audience.iter().fold(jwt, Jwt::allow_audience))))
     }

@@ -260,6 +260,29 @@ fn ed25519_is_another_name_of_eddsa() {
 }
 
 #[test]
+fn token_for_another_service_passes_only_with_the_waiver() {
+    let (jwt, addressed) = (|| Jwt::with_key(SECRET), issuer().audience("billing"));
+    assert_eq!(of_builder(&jwt(), &addressed), Err("audience"));
+    assert!(of_builder(&jwt(), &issuer()).is_ok());
+    assert!(of_builder(&jwt().allow_any_audience(), &addressed).is_ok());
+
+    let named = jwt().allow_audience("shop").allow_any_audience();
+    assert_eq!(of_builder(&named, &addressed), Err("audience"));
+    assert!(jwt().require_spec_claims().fault().is_some());
+    assert_eq!(jwt().require_spec_claims().allow_audience("shop").fault(), None);
+}
+
+#[test]
+fn rule_for_audiences_keeps_the_released_signatures() {
+    let jwt = || Jwt::with_key(SECRET);
+    let signatures = [jwt(), jwt().allow_any_audience(), jwt().strict_audience()];
+    let [default, any, strict] = signatures.map(|jwt| jwt.signature().to_string());
+    assert_eq!(default, "c6e8c0a37fc684946761818a5d7a0d0f4eb1edd1d7b0ece8d358c7cf7c93494a");
+    assert_eq!(any, default);
+    assert_eq!(strict, "b3135e92eb43fe3e803617d9a4d9f93859a98ba3888567b7b79d27dc8781c6b4");
+}
+
+#[test]
 fn strict_audience_refuses_tokens_for_other_services() {
     let strict = || Jwt::with_key(SECRET).strict_audience();
     let addressed = issuer().audience("net");
