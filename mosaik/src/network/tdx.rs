@@ -32,6 +32,8 @@ impl NetworkTdxExt for Network {
 
 /// Issues quotes and tickets of a trust domain. All but [`available`](Self::available) block for as long as the
 /// hardware takes, up to some seconds. They have no timeout, since a call into the kernel cannot be cancelled.
+///
+/// A node whose key was supplied or is stored issues tickets only as [`Tee::attest_stored_key`] says.
 #[derive(Clone, Copy, derive_more::Debug)]
 #[debug("NetworkTdxOps {{ .. }}")]
 pub struct NetworkTdxOps<'n>(&'n Tee);
@@ -67,7 +69,7 @@ impl NetworkTdxOps<'_> {
     /// # Errors
     /// [`NetworkTdxError`] if the machine makes no quote.
     pub fn ticket(&self) -> Result<Ticket, NetworkTdxError> {
-        Ok(self.0.release(&self.tee()?.issue()?))
+        Ok(self.tee()?.issue()?.ticket)
     }
 
     /// Makes a ticket for this node.
@@ -75,7 +77,7 @@ impl NetworkTdxOps<'_> {
     /// # Errors
     /// [`NetworkTdxError`] if the machine makes no quote, or the date has come already.
     pub fn ticket_with_expiration(&self, until: Expiration) -> Result<Ticket, NetworkTdxError> {
-        Ok(self.0.release(&self.tee()?.issue_until(until)?))
+        Ok(self.tee()?.issue_until(until)?.ticket)
     }
 
     /// Makes a ticket and shows it to the others; it is renewed before it expires.
@@ -109,7 +111,7 @@ impl From<TeeError> for NetworkTdxError {
         match error {
             TeeError::Evidence(error) => error.into(),
             TeeError::Expired => Self::ExpirationInThePast,
-            TeeError::Announcement(_) | TeeError::NetworkGone => {
+            TeeError::StoredKey | TeeError::Announcement(_) | TeeError::NetworkGone => {
                 Self::TicketError(error.to_string())
             }
         }

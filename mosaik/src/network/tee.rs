@@ -1,6 +1,6 @@
 //! Issues and renews the attested ticket of this node.
 
-use std::{mem, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use chrono::{DateTime, Utc};
 use tokio::time::{Instant, sleep, timeout};
@@ -44,6 +44,14 @@ pub enum TeeError {
     /// The ticket does not fit beside the node's other tickets: remove some.
     #[error("the ticket cannot be shown: {0}")]
     Announcement(#[from] discovery::Error),
+    /// The node's key was supplied or is stored, and the node is not confidential. See
+    /// [`Tee::attest_stored_key`].
+    #[error(
+        "this node's key was supplied or is stored, and whoever has it could show the ticket on any machine: \
+         give #[mosaik::main] a `storage_key`, run without --secret-key-file and --data-dir, or call \
+         `attest_stored_key` if you trust the host"
+    )]
+    StoredKey,
     /// The lifetime is zero.
     #[error("the ticket would have expired already: give it a longer lifetime")]
     Expired,
@@ -94,8 +102,8 @@ pub(super) struct TeeParts {
 struct TicketInputs {
     /// Detected at first use, unless it was set.
     source: Option<Arc<dyn EvidenceSource>>,
-    /// True until the first ticket for a key that the host may know.
-    warns_of_key: bool,
+    /// True if the host may know the node's key, and the program has not accepted that.
+    refuses_key: bool,
 }
 
 /// A ticket, and the conditions under which it was issued.
@@ -119,7 +127,7 @@ impl Tee {
         Self {
             inputs: Arc::new(Mutex::new(TicketInputs {
                 source: None,
-                warns_of_key: is_key_exposed,
+                refuses_key: is_key_exposed,
             })),
             endorsements,
             policies: Arc::new(policies),
@@ -134,6 +142,22 @@ impl Tee {
     #[must_use]
     pub const fn with_lifetime(mut self, lifetime: Duration) -> Self {
         self.lifetime = lifetime;
+        self
+    }
+
+    /// Lets the node attest a key that was supplied, or that its data directory holds, although it is not
+    /// [confidential](crate::network::NetworkBuilder::confidential). It holds for all handles of the node.
+    ///
+    /// **Whoever has that key, such as the host, can then show the node's ticket on any machine.**
+    ///
+    /// ```no_run
+    /// # async fn example(network: mosaik::Network) -> Result<(), mosaik::tee::TeeError> {
+    /// network.tee().attest_stored_key().install_own_ticket().await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn attest_stored_key(self) -> Self {
+        self.inputs.lock().refuses_key = false;
         self
     }
 
@@ -174,9 +198,10 @@ impl Tee {
     /// Issues a ticket that is valid for this node in this network. Takes up to some seconds. Cancel safe.
     ///
     /// # Errors
-    /// [`TeeError::Evidence`] if the machine makes no evidence within 90 s.
+    /// [`TeeError::StoredKey`] if the host may know the node's key; [`TeeError::Evidence`] if the machine makes
+    /// no evidence within 90 s.
     pub async fn ticket(&self) -> Result<Ticket, TeeError> {
-        Ok(self.release(&self.on_thread(Self::issue).await?))
+        Ok(self.on_thread(Self::issue).await?.ticket)
     }
 
     /// Issues a ticket and shows it to peers. The node renews it after two thirds of its lifetime and when the
@@ -185,8 +210,7 @@ impl Tee {
     /// shorter. Cancel safe.
     ///
     /// # Errors
-    /// [`TeeError::Evidence`] if the machine makes no evidence within 90 s; [`TeeError::Announcement`] if the
-    /// node's tickets would be too large.
+    /// Those of [`ticket`](Self::ticket); [`TeeError::Announcement`] if the node's tickets would be too large.
     pub async fn install_own_ticket(&self) -> Result<(), TeeError> {
         self.install(self.on_thread(Self::issue).await?)
     }
@@ -217,6 +241,10 @@ impl Tee {
     }
 
     pub(super) fn issue_until(&self, until: Expiration) -> Result<OwnTicket, TeeError> {
+        if self.inputs.lock().refuses_key {
+            return Err(TeeError::StoredKey);
+        }
+
         let issued_at = self.discovery.date();
         if until.is_expired_at(issued_at) {
             return Err(TeeError::Expired);
@@ -230,20 +258,8 @@ impl Tee {
         Ok(OwnTicket { ticket, issued_at, endorsements_version })
     }
 
-    /// Returns a ticket that the program or its peers get, and warns once if the host may know the node's key.
-    pub(super) fn release(&self, own: &OwnTicket) -> Ticket {
-        if mem::take(&mut self.inputs.lock().warns_of_key) {
-            tracing::warn!(
-                "this node attests a key that was supplied or stored, and whoever has that key can show its \
-                 ticket on any machine; give #[mosaik::main] a `storage_key`, or run without --secret-key-file \
-                 and --data-dir"
-            );
-        }
-        own.ticket.clone()
-    }
-
     pub(super) fn install(&self, own: OwnTicket) -> Result<(), TeeError> {
-        self.discovery.replace_ticket(self.release(&own))?;
+        self.discovery.replace_ticket(own.ticket.clone())?;
         self.update_report(&own);
         self.tasks.spawn("tee.renewal", self.clone().keep_renewing(own));
         Ok(())

@@ -7,6 +7,7 @@ use mosaik::{
     groups::{BackupError, Configure, Consistency, GroupKey, KeptResponses, Quorum, Storage},
     inspect::{InspectError, InspectRefusal},
     network::{NetworkBuilder, NetworkError},
+    tee::{TeeError, tdx::NetworkTdxExt},
     testing::{DiskFaults, Faults, Simulation, simulate},
     tickets::Expiration,
 };
@@ -311,9 +312,9 @@ fn node_stops_if_its_key_is_not_fetched_or_its_directory_has_a_link() {
 }
 
 #[test]
-fn confidential_node_serves_no_console_and_only_another_warns_of_its_key() {
+fn confidential_node_serves_no_console_and_only_another_refuses_to_attest_a_lasting_key() {
     simulate(1, async |simulation| {
-        let (log, directory) = (NodeLog::listen(), private_dir().unwrap());
+        let directory = private_dir().unwrap();
         let node = confidential(simulation.builder())
             .data_dir(directory.path().join("a"))
             .build()
@@ -327,9 +328,18 @@ fn confidential_node_serves_no_console_and_only_another_warns_of_its_key() {
         let stored =
             simulation.builder().data_dir(directory.path().join("b")).with_storage_key([1; 32]);
         let _ = boot(&node, 1).await;
-        for (builder, warnings) in [(simulation.builder(), 0), (supplied, 1), (stored, 2)] {
-            let _ = boot(&builder.build().await.unwrap(), 1).await;
-            assert_eq!(log.count("attests a key that was supplied or stored"), warnings);
+        let _ = boot(&simulation.builder().build().await.unwrap(), 1).await;
+
+        for builder in [supplied, stored] {
+            let node = builder.build().await.unwrap();
+            let tee = Domain::default().host(&node);
+            assert!(matches!(tee.install_own_ticket().await, Err(TeeError::StoredKey)));
+            assert!(matches!(tee.ticket().await, Err(TeeError::StoredKey)));
+            assert!(node.tdx().ticket().is_err() && node.tdx().install_own_ticket().is_err());
+            assert!(node.discovery().me().tickets().is_empty());
+
+            tee.attest_stored_key().install_own_ticket().await.unwrap();
+            node.tdx().ticket().unwrap();
         }
     });
 }

@@ -206,6 +206,7 @@ fn restart_with_an_older_flag_keeps_the_stored_document() {
 
         nodes.crash(0);
         nodes.restart(0).await;
+        nodes[0].tee().attest_stored_key();
         assert_eq!(epoch(&boot(&nodes[0], 1).await), Some(2));
     });
 }

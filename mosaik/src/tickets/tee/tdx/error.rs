@@ -15,7 +15,7 @@ pub enum NetworkTdxError {
     /// The quote that it made cannot be used.
     #[error(transparent)]
     QuoteParseError(EvidenceError),
-    /// The ticket cannot be shown.
+    /// The ticket cannot be issued or shown.
     #[error("{0}")]
     TicketError(String),
     /// The ticket would have expired already.
