@@ -17,6 +17,48 @@ fn knowing(files: &[Vec<u8>]) -> Snp {
     Guest::validator().with_endorsements(endorsements)
 }
 
+fn unstated() -> Snp {
+    Snp::new().require_measurement(Guest::default().measurement).accept_root(snp::root()).unwrap()
+}
+
+#[test]
+fn validator_admits_nobody_until_each_question_is_settled() {
+    let shown = Guest::default().peer(DAY);
+    let image = || unstated().allow_unmeasured_image();
+    for (validator, reason, advice) in [
+        (
+            unstated().allow_any_tcb().allow_missing_revocation_lists(),
+            "coverage_unstated",
+            "`measurement_covers_image`",
+        ),
+        (image().allow_missing_revocation_lists(), "tcb_unstated", "`min_tcb`"),
+        (image().allow_any_tcb(), "revocations_unstated", "`require_revocation_lists`"),
+    ] {
+        assert_eq!(check_ticket(&validator, &shown), Err(reason));
+        assert!(validator.fault().unwrap().contains(advice));
+    }
+
+    let endorsements = Endorsements::new();
+    endorsements.add(&snp::root_revocations(false, Validity::long())).unwrap();
+    let stated = unstated().measurement_covers_image().min_tcb(Guest::default().tcb);
+    let stated = stated.require_revocation_lists().with_endorsements(endorsements);
+    for validator in [stated, image().allow_any_tcb().allow_missing_revocation_lists()] {
+        assert_eq!((check_ticket(&validator, &shown), validator.fault()), (until_day(1), None));
+    }
+}
+
+#[test]
+fn waivers_keep_the_released_signature() {
+    let snp = || Snp::new().require_measurement([3; 48]).allow_any_tcb();
+    for snp in [snp().allow_unmeasured_image(), snp().measurement_covers_image()] {
+        let signature = snp.allow_missing_revocation_lists().signature();
+        assert_eq!(
+            signature.to_string(),
+            "c1e16445e6a36283b0905cdea90977f911a461447bb240fc05aabdf31fbd86e2"
+        );
+    }
+}
+
 #[test]
 fn guest_exposed_to_its_host_is_refused() {
     for (bit, reason) in [(19, "debug"), (18, "migratable")] {
@@ -41,6 +83,7 @@ fn each_firmware_version_has_a_minimum() {
 #[test]
 fn forged_amd_root_is_refused() {
     let amd = Snp::new().require_measurement(Guest::default().measurement);
+    let amd = amd.measurement_covers_image().allow_any_tcb().allow_missing_revocation_lists();
     assert_eq!(check_ticket(&amd, &Guest::default().peer(DAY)), Err("untrusted_root"));
 }
 
@@ -54,7 +97,7 @@ fn revoked_keys_are_refused_also_by_an_expired_list() {
 }
 
 #[test]
-fn default_validator_admits_a_key_that_a_list_revokes() {
+fn waiver_of_revocation_lists_still_respects_those_that_are_there() {
     let shown = Guest::default().peer(DAY);
     let list = snp::root_revocations(true, Validity::long());
     assert_eq!(check_ticket(&Guest::validator(), &shown), until_day(1));

@@ -6,7 +6,7 @@ use mosaik::{
     groups::Storage,
     tee::Governed,
     testing::{Faults, simulate},
-    tickets::{EdDsaSigningKey, Hs256, PolicyDocument, PolicyError, Ticket, TicketValidator},
+    tickets::{EdDsaSigningKey, Hs256, PolicyDocument, PolicyError, Snp, Ticket, TicketValidator},
 };
 use mosaik_tests::{files_in, node_log::NodeLog, private_dir, within};
 use serde_json::json;
@@ -192,6 +192,28 @@ async fn document_sets_the_images_and_the_firmware_of_each_platform(nodes: [Netw
         let passes = [1, 2].map(|at| nodes[at].discovery().me().validate_ticket(&policy).is_ok());
         assert_eq!(passes, expected, "{rules}");
     }
+}
+
+#[mosaik::network_test(sim)]
+async fn policy_admits_no_guest_until_the_program_and_the_document_settle_all(node: Network) {
+    let guest = Guest { measurement: [2; 48], ..Guest::default() };
+    guest.host(&node).install_own_ticket().await.unwrap();
+    let passes = |snp: &Snp| {
+        node.discovery().me().validate_ticket(&policy(&node).with_snp(snp.clone())).is_ok()
+    };
+    let adopt = |epoch: u64, snp: serde_json::Value| {
+        let rules = json!({ "policy": "images", "epoch": epoch, "snp": snp }).to_string();
+        policy(&node).adopt(&PolicyDocument::sign(&rules, release_key()).unwrap()).unwrap();
+    };
+
+    let unstated = Snp::new().accept_root(simulated_tee::snp::root()).unwrap();
+    let stated = unstated.clone().measurement_covers_image().allow_missing_revocation_lists();
+    let images = ["02".repeat(48)];
+
+    adopt(1, json!({ "images": images }));
+    assert!(!passes(&stated) && passes(&stated.clone().allow_any_tcb()));
+    adopt(2, json!({ "images": images, "min_tcb": { "snp": 8 } }));
+    assert!(passes(&stated) && !passes(&unstated));
 }
 
 #[test]

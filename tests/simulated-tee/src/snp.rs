@@ -179,7 +179,9 @@ impl SimulatedMachine for Guest {
     type Validator = Snp;
 
     fn validator() -> Snp {
-        Snp::new().require_measurement(Self::default().measurement).accept_root(root()).unwrap()
+        let snp = Snp::new().require_measurement(Self::default().measurement);
+        let snp = snp.measurement_covers_image().allow_any_tcb().allow_missing_revocation_lists();
+        snp.accept_root(root()).unwrap()
     }
 
     fn report(&self, data: &[u8; 64]) -> Vec<u8> {

@@ -97,8 +97,7 @@ pub(crate) enum ToleratedStatus {
 #[cfg_attr(not(feature = "snp"), expect(dead_code, reason = "the command only signs them"))]
 pub(crate) struct SnpRules {
     pub(crate) images: Vec<HexBytes>,
-    #[serde(default)]
-    pub(crate) min_tcb: SnpVersions,
+    pub(crate) min_tcb: Option<SnpVersions>,
 }
 
 #[derive(Debug, Default, Deserialize)]

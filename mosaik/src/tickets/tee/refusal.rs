@@ -4,6 +4,9 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TeeRefusal {
     NothingRequired,
+    CoverageUnstated,
+    TcbUnstated,
+    RevocationsUnstated,
     TooMany,
     Oversized,
     Malformed,
@@ -51,6 +54,9 @@ impl TeeRefusal {
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::NothingRequired => "no_measurement_required",
+            Self::CoverageUnstated => "coverage_unstated",
+            Self::TcbUnstated => "tcb_unstated",
+            Self::RevocationsUnstated => "revocations_unstated",
             Self::TooMany => "too_many_tickets",
             Self::Oversized => "oversized",
             Self::Malformed => "malformed",

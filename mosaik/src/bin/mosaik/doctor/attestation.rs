@@ -116,6 +116,13 @@ fn advice(reason: &str) -> &'static str {
         "tcb_status" | "tcb" | "advisory" => {
             "update its machine's firmware, or tolerate that in the policy"
         }
+        "coverage_unstated" => {
+            "the validator `Snp` needs `measurement_covers_image`, or `allow_unmeasured_image`"
+        }
+        "tcb_unstated" => "the validator `Snp` or its policy needs `min_tcb`, or `allow_any_tcb`",
+        "revocations_unstated" => {
+            "the validator `Snp` needs `require_revocation_lists`, or `allow_missing_revocation_lists`"
+        }
         "revoked" => "its processor is revoked; move the node to another machine",
         _ => "the guide's page on attested peers explains each reason",
     }

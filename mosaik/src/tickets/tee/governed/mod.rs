@@ -53,6 +53,9 @@ impl Governed {
 
     /// Keeps this validator's roots, limits and other options for SEV-SNP. The document's images and
     /// `min_tcb` replace its own, and so do the node's endorsements.
+    ///
+    /// No peer of that platform passes until these options and the document settle all that
+    /// [`Snp`](crate::tickets::Snp) asks for.
     #[cfg(feature = "snp")]
     pub fn with_snp(self, options: crate::tickets::Snp) -> Self {
         self.with(options)

@@ -60,12 +60,14 @@ const fn status(tolerated: ToleratedStatus) -> TcbStatus {
 impl PlatformValidator for Snp {
     fn under(self, rules: &PolicyRules, endorsements: Endorsements) -> Option<Self> {
         let rules = rules.snp.as_ref().filter(|rules| !rules.images.is_empty())?;
-        let min = &rules.min_tcb;
-        let min = SnpTcb::new(min.bootloader, min.tee, min.snp, min.microcode).with_fmc(min.fmc);
-
         let images = rules.images.iter().map(measurement);
-        let snp = images.fold(self.without_images(), Self::require_measurement);
-        Some(snp.min_tcb(min).with_endorsements(endorsements))
+        let mut snp = images.fold(self.without_images(), Self::require_measurement);
+
+        if let Some(min) = &rules.min_tcb {
+            let tcb = SnpTcb::new(min.bootloader, min.tee, min.snp, min.microcode);
+            snp = snp.min_tcb(tcb.with_fmc(min.fmc));
+        }
+        Some(snp.with_endorsements(endorsements))
     }
 }
 

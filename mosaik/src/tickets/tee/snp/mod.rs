@@ -76,23 +76,40 @@ impl SnpTcb {
 /// to where it can, and what it has loaded must have one of the measurements that are required. A validator
 /// that requires none admits no peer.
 ///
-/// By default it checks no revocations, since tickets bring no lists: pass those to
-/// [`with_endorsements`](Self::with_endorsements), and [require](Self::require_revocation_lists) them.
+/// A report leaves three things open, and the validator admits no peer until you have settled each:
+///
+/// | question | state | or waive |
+/// | --- | --- | --- |
+/// | Does the measurement cover your program? | [`measurement_covers_image`](Self::measurement_covers_image) | [`allow_unmeasured_image`](Self::allow_unmeasured_image) |
+/// | Which firmware is too old? | [`min_tcb`](Self::min_tcb) | [`allow_any_tcb`](Self::allow_any_tcb) |
+/// | Which keys has AMD revoked? | [`require_revocation_lists`](Self::require_revocation_lists) | [`allow_missing_revocation_lists`](Self::allow_missing_revocation_lists) |
+///
+/// Of these, only `min_tcb` and `require_revocation_lists` change the signature.
 ///
 /// ```
 /// use mosaik::tee::snp::{Measurement, Snp, SnpTcb};
 ///
 /// const IMAGE: Measurement = Measurement::new([0x33; 48]);
 ///
-/// let snp = Snp::new().require_measurement(IMAGE).min_tcb(SnpTcb::new(3, 0, 8, 115));
+/// # let endorsements = mosaik::tee::Endorsements::new();
+/// let snp = Snp::new()
+///     .require_measurement(IMAGE)
+///     .measurement_covers_image()
+///     .min_tcb(SnpTcb::new(3, 0, 8, 115))
+///     .require_revocation_lists()
+///     .with_endorsements(endorsements);
 /// ```
 #[derive(Clone, Debug, Default)]
 pub struct Snp {
     measurements: Vec<Measurement>,
     host_data: Vec<[u8; 32]>,
-    least_tcb: SnpTcb,
+    /// No report shows what its measurement covers, so the statement and its waiver check the same.
+    is_coverage_stated: bool,
+    /// `None` until it is stated or waived.
+    least_tcb: Option<SnpTcb>,
     is_cloud_key_refused: bool,
-    are_revocations_required: bool,
+    /// `None` until it is stated or waived.
+    are_revocations_required: Option<bool>,
     /// Those that stand in for AMD's.
     roots: Vec<Certificate>,
     endorsements: Endorsements,
@@ -109,9 +126,7 @@ impl Snp {
         Self::default()
     }
 
-    /// Requires the measurement of this machine. **On AWS and Google Cloud it covers only the firmware,**
-    /// so that any customer's image passes, and a warning is logged; see the
-    /// [platforms](crate::guide::attested#platforms).
+    /// Requires the measurement of this machine.
     ///
     /// It blocks without a timeout. It measures the real machine, even if the node simulates its evidence.
     ///
@@ -119,7 +134,6 @@ impl Snp {
     /// [`EvidenceError`] if this machine makes no report.
     pub fn from_local() -> Result<Self, EvidenceError> {
         let evidence = local_source().evidence(&[0; 64])?;
-        warn_of_cloud(&std::fs::read_to_string("/sys/class/dmi/id/sys_vendor").unwrap_or_default());
         Ok(Self::new().require_measurement(measurement(&evidence)?))
     }
 
@@ -127,6 +141,23 @@ impl Snp {
     #[must_use]
     pub fn require_measurement(mut self, measurement: impl IntoMeasurement) -> Self {
         self.measurements.push(measurement.into_measurement());
+        self
+    }
+
+    /// States that the measurement covers your program: the host launches the machine with the hashes of its
+    /// kernel, command line and initial file system. **AWS and Google Cloud do not;** see the
+    /// [platforms](crate::guide::attested#platforms).
+    #[must_use]
+    pub fn measurement_covers_image(mut self) -> Self {
+        self.is_coverage_stated = true;
+        self
+    }
+
+    /// Accepts that the measurement covers only the virtual firmware, as on AWS and Google Cloud. **Any
+    /// customer's image then passes,** so also require a ticket that only your nodes have.
+    #[must_use]
+    pub fn allow_unmeasured_image(mut self) -> Self {
+        self.is_coverage_stated = true;
         self
     }
 
@@ -141,8 +172,14 @@ impl Snp {
     /// Refuses processors of which one firmware is older than this.
     #[must_use]
     pub fn min_tcb(mut self, tcb: SnpTcb) -> Self {
-        self.least_tcb = tcb;
+        self.least_tcb = Some(tcb);
         self
+    }
+
+    /// Accepts every firmware, also one with known flaws, whose certificate stays valid.
+    #[must_use]
+    pub fn allow_any_tcb(self) -> Self {
+        self.min_tcb(SnpTcb::default())
     }
 
     /// Refuses reports that were signed by a key of the cloud's operator (VLEK) and not of the processor
@@ -154,10 +191,19 @@ impl Snp {
     }
 
     /// Refuses peers unless a valid revocation list of their processor's root is among the
-    /// [endorsements](Self::with_endorsements). Without this, lists are respected if they are there.
+    /// [endorsements](Self::with_endorsements). Tickets bring none.
     #[must_use]
     pub fn require_revocation_lists(mut self) -> Self {
-        self.are_revocations_required = true;
+        self.are_revocations_required = Some(true);
+        self.policy.forget();
+        self
+    }
+
+    /// Respects only those revocation lists that are among the [endorsements](Self::with_endorsements). Without
+    /// any, a revoked key passes.
+    #[must_use]
+    pub fn allow_missing_revocation_lists(mut self) -> Self {
+        self.are_revocations_required = Some(false);
         self.policy.forget();
         self
     }
@@ -193,21 +239,31 @@ impl Snp {
         if self.measurements.is_empty() {
             return Err(TeeRefusal::NothingRequired);
         }
+        if !self.is_coverage_stated {
+            return Err(TeeRefusal::CoverageUnstated);
+        }
+        let least_tcb = self.least_tcb.ok_or(TeeRefusal::TcbUnstated)?;
+        let are_revocations_required =
+            self.are_revocations_required.ok_or(TeeRefusal::RevocationsUnstated)?;
 
         let trust = ChainPolicy {
             roots: &self.roots,
             endorsements: &self.endorsements,
-            are_revocations_required: self.are_revocations_required,
+            are_revocations_required,
         };
         self.policy.check(
             (Platform::Snp, ticket, peer),
             self.endorsements.changes(),
             |evidence, report_data, now| verify(evidence, report_data, &trust, now),
-            |verified, _| self.accept(verified),
+            |verified, _| self.accept(verified, &least_tcb),
         )
     }
 
-    fn accept(&self, verified: &VerifiedReport) -> Result<Expiration, TeeRefusal> {
+    fn accept(
+        &self,
+        verified: &VerifiedReport,
+        least_tcb: &SnpTcb,
+    ) -> Result<Expiration, TeeRefusal> {
         if !self.measurements.contains(&verified.measurement) {
             return Err(TeeRefusal::Measurement);
         }
@@ -217,7 +273,7 @@ impl Snp {
         if self.is_cloud_key_refused && verified.is_by_cloud_key {
             return Err(TeeRefusal::Configuration);
         }
-        if verified.tcb.is_at_least(&self.least_tcb) {
+        if verified.tcb.is_at_least(least_tcb) {
             Ok(Expiration::Never)
         } else {
             Err(TeeRefusal::Tcb)
@@ -230,17 +286,17 @@ impl TicketValidator for Snp {
         Self::CLASS
     }
 
-    /// Follows from all options but the endorsements, which change with time.
+    /// Follows from all options but the endorsements, which change with time, and those that check nothing.
     fn signature(&self) -> UniqueId {
         let mut options = self.policy.limits.options();
         options.extend(self.measurements.iter().map(|value| ("measurement", value.to_string())));
         options.extend(self.host_data.iter().map(|data| ("host_data", hex(data))));
-        let SnpTcb { bootloader, tee, snp, microcode, fmc } = self.least_tcb;
+        let SnpTcb { bootloader, tee, snp, microcode, fmc } = self.least_tcb.unwrap_or_default();
         options.push(("min_tcb", hex(&[bootloader, tee, snp, microcode, fmc])));
 
         let flags = [
             ("chip_key", self.is_cloud_key_refused),
-            ("revocation_lists", self.are_revocations_required),
+            ("revocation_lists", self.are_revocations_required == Some(true)),
         ];
         let set = flags.into_iter().filter(|(_, is_set)| *is_set);
         options.extend(set.map(|(name, _)| (name, String::new())));
@@ -259,24 +315,29 @@ impl TicketValidator for Snp {
     }
 
     fn fault(&self) -> Option<&'static str> {
-        let is_open = self.measurements.is_empty();
-        is_open.then_some("it requires no measurement: call `require_measurement`")
+        if self.measurements.is_empty() {
+            return Some("it requires no measurement: call `require_measurement`");
+        }
+        if !self.is_coverage_stated {
+            return Some(
+                "its measurement may not cover your program: call `measurement_covers_image` if it does, or \
+                 else `allow_unmeasured_image`",
+            );
+        }
+        if self.least_tcb.is_none() {
+            return Some("it names no oldest firmware: call `min_tcb`, or `allow_any_tcb`");
+        }
+        if self.are_revocations_required.is_none() {
+            return Some(
+                "it may miss revoked keys: call `require_revocation_lists`, or \
+                 `allow_missing_revocation_lists`",
+            );
+        }
+        None
     }
 
     fn __endorsements(&self) -> Option<&Endorsements> {
         Some(&self.endorsements)
-    }
-}
-
-/// Warns if a machine of this vendor measures only its firmware. A report does not show what its measurement
-/// covers. The host chooses the vendor's name, so this is advice and no guard.
-fn warn_of_cloud(vendor: &str) {
-    let vendor = vendor.trim();
-    if ["Amazon EC2", "Google"].contains(&vendor) {
-        tracing::warn!(
-            "`Snp::from_local` admits any customer's image at {vendor}, where the measurement covers only the \
-             firmware; also require a ticket that only your nodes have"
-        );
     }
 }
 

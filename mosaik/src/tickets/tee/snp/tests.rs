@@ -73,17 +73,3 @@ fn report_of_each_turin_model_is_read() {
         assert_eq!(tcb, Ok(SnpTcb::new(2, 3, 4, 5).with_fmc(1)), "model {model:#x}");
     }
 }
-
-#[cfg(feature = "main")]
-#[test]
-fn local_measurement_warns_only_in_a_cloud_that_measures_just_its_firmware() {
-    let log = tempfile::NamedTempFile::new().unwrap();
-    let subscriber = tracing_subscriber::fmt().with_writer(log.reopen().unwrap()).finish();
-    tracing::subscriber::with_default(subscriber, || {
-        ["Amazon EC2\n", "QEMU\n", "", "Google\n"].into_iter().for_each(super::warn_of_cloud);
-    });
-
-    let log = std::fs::read_to_string(log).unwrap();
-    assert_eq!(log.lines().count(), 2, "{log}");
-    assert!(log.contains("at Amazon EC2, where") && log.contains("at Google, where"), "{log}");
-}
