@@ -10,7 +10,8 @@ use crate::{id::UniqueId, schema, transport::AccessRecord};
 /// The time before the expiry of collateral from which the log and `status` warn of it.
 const EXPIRY_WARNING: TimeDelta = TimeDelta::days(7);
 
-/// What a node runs, which policies it follows, and whom it refuses. It is empty without attestation.
+/// What a node runs, which policies it follows, and whom it refuses. Without attestation, it has at most a
+/// storage key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct AttestationReport {
@@ -25,7 +26,7 @@ pub struct AttestationReport {
     pub collateral_expires: Option<DateTime<Utc>>,
     /// The nodes that have failed their last check by attestation, at most 256. It may be one of them itself.
     pub refusals: Vec<AccessRecord>,
-    /// The fingerprint of its storage key, if it is confidential and has one.
+    /// The fingerprint of its storage key, if it has one.
     #[serde(default, deserialize_with = "schema::or_default")]
     pub storage_key: Option<[u8; 12]>,
 }

@@ -103,6 +103,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         }],
         tcp_peers: Vec::new(),
         tcp_fallbacks: Default::default(),
+        lacks_storage_key: true,
         dry_runs: Vec::new(),
         attestation: super::AttestationReport {
             measurements: [("mrtd".into(), "00".into())].into(),

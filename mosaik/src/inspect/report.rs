@@ -88,6 +88,9 @@ pub struct NodeReport {
     /// The sharded services of which it is a host, at most 64.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub hosts: Vec<HostReport>,
+    /// True if it has no storage key; false also from a node of a release that does not report that.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub lacks_storage_key: bool,
 }
 
 /// The health of a node.
@@ -148,6 +151,8 @@ pub(super) struct ReportExtension {
     hosts: BoundedList<HostReport, { shards::MAX_REPORTED }>,
     #[serde(deserialize_with = "schema::or_default")]
     unopened: BTreeMap<GroupId, Option<String>>,
+    #[serde(deserialize_with = "schema::or_default")]
+    lacks_storage_key: bool,
 }
 
 /// Reads the values of a producer of the previous release, which sends them only as text.
@@ -235,6 +240,7 @@ impl ReportExtension {
             attestation: report.attestation.clone(),
             memory: report.memory,
             hosts: BoundedList(report.hosts.clone()),
+            lacks_storage_key: report.lacks_storage_key,
             operations: report
                 .members
                 .iter()
@@ -309,6 +315,7 @@ impl ReportExtension {
             attestation: self.attestation,
             memory: self.memory,
             hosts: self.hosts.0,
+            lacks_storage_key: self.lacks_storage_key,
             ..report
         }
     }

@@ -312,8 +312,7 @@ impl NodeContext {
         let shutdown = Shutdown::new(config.shutdown_timeout, config.shutdown_delay, &readiness);
 
         let is_confidential = encryption.is_confidential;
-        let cipher = encryption.cipher().filter(|_| is_confidential);
-        let storage_key = cipher.map(|cipher| cipher.fingerprint);
+        let storage_key = encryption.cipher().map(|cipher| cipher.fingerprint);
         let attestation = AttestationReport { is_confidential, storage_key, ..Default::default() };
 
         Ok(Self {

@@ -1,15 +1,18 @@
-//! `storage check`.
+//! `storage check`, and the findings about storage keys.
 
 use std::{fs, path::Path};
 
 use mosaik::{
     GroupKey, Network,
-    collections::Map,
+    collections::{CollectionConfig, Map},
     groups::{Group, Quorum, Storage},
+    primitives::ShortFmtExt,
 };
 use mosaik_tests::{
-    Counter, eventually, execute_with_retry, files_in, lone, private_dir, secs, unique_name, within,
+    Counter, discover_all, eventually, execute_with_retry, files_in, lone, private_dir, secs,
+    unique_name, within,
 };
+use serde_json::Value;
 
 use super::{as_json, assert_has, fails, mosaik, observing, outcome, succeeds};
 
@@ -107,7 +110,7 @@ async fn check_finds_damage_in_each_small_file_and_names_a_wrong_key() {
             builder = builder.with_storage_key([key; 32]);
         }
         let node = builder.build().await.unwrap();
-        let map = mosaik::collections::Map::<u8, u8>::new(&node, "check");
+        let map = Map::<u8, u8>::new(&node, "check");
         map.when().online().await;
         map.insert(1, 1).await.unwrap();
 
@@ -181,4 +184,50 @@ async fn status_names_a_group_that_nothing_opens_and_forget_deletes_it() {
     let node = start().await;
     assert!(open(&node, "abandoned").await.is_empty());
     assert_eq!(open(&node, "kept").await.get(&1).as_deref(), Some("stays"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_names_a_member_that_lacks_the_storage_key_of_the_others() {
+    let cases = [
+        ([Some(1), None], Some("no storage key")),
+        ([Some(1), Some(2)], Some("has several storage keys")),
+        ([Some(1), Some(1)], None),
+        ([None, None], None),
+    ];
+    for (keys, expected) in cases {
+        let (name, root) = (unique_name(), private_dir().unwrap());
+        let mut nodes = Vec::new();
+        for (key, label) in keys.into_iter().zip(["ada", "ben"]) {
+            let mut builder = lone(&name).data_dir(root.path().join(label));
+            if let Some(key) = key {
+                builder = builder.with_storage_key([key; 32]);
+            }
+            nodes.push(builder.build().await.unwrap());
+        }
+        discover_all(&nodes).await;
+
+        let mut maps = Vec::new();
+        for node in &nodes {
+            for (name, storage) in [("keys.stored", Storage::Disk), ("keys.cache", Storage::Memory)]
+            {
+                let config = CollectionConfig::default().with_storage(storage);
+                let map = Map::<u8, u8>::new_with_config(node, name, config);
+                within(secs(60), "the map", map.when().online()).await;
+                maps.push(map);
+            }
+        }
+
+        let (_, output, _) = outcome(&mut observing(&name, &nodes[0], "status --json")).await;
+        let status: Value = serde_json::from_str(&output).unwrap();
+        let findings = status["findings"].as_array().unwrap().iter();
+        let findings = Vec::from_iter(findings.filter(|finding| finding["check"] == "encryption"));
+        assert_eq!(findings.len(), usize::from(expected.is_some()), "{output}");
+
+        if let Some(expected) = expected {
+            let text = findings[0]["text"].as_str().unwrap();
+            let named = nodes[1].local().id().short().to_string();
+            assert_has(text, &[expected, "keys.stored", &named]);
+            assert!(!text.contains("more)"), "{text}");
+        }
+    }
 }

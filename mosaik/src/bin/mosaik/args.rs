@@ -413,8 +413,10 @@ pub enum Subcommand {
     /// access: an unfinished rotation of keys, or nodes that would be refused once tickets are
     /// required
     ///
-    /// attested: refused attestations, collateral that expires, members with different storage
-    /// keys, or missing or conflicting documents of a policy
+    /// attested: refused attestations, collateral that expires, or missing or conflicting documents
+    /// of a policy
+    ///
+    /// encryption: a member that lacks the storage key of its group's other members
     ///
     /// roles, pipelines: a role with too few ready nodes, or a pipeline that is stalled, lacks a
     /// handler, fails items or cannot use its group

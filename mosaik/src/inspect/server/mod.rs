@@ -271,6 +271,7 @@ impl InspectServer {
         let has_started = groups.readiness().was_ready() || self.started.elapsed() >= STARTUP_LIMIT;
 
         let declarations = &mut Declarations::new(schemas);
+        let attestation = self.parts.attestation.lock().clone();
         let mut report = NodeReport {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             uptime: self.started.elapsed(),
@@ -291,6 +292,7 @@ impl InspectServer {
             client_outages: groups.client_outages(),
             unopened: if has_started { groups.unopened() } else { Default::default() },
             dry_runs: self.parts.discovery.ticket_refusals().dry_runs.records(),
+            lacks_storage_key: attestation.storage_key.is_none(),
             attestation: AttestationReport {
                 refusals: self.parts.discovery.ticket_refusals().attestations.records(),
                 #[cfg(feature = "tee")]
@@ -298,7 +300,7 @@ impl InspectServer {
                     .parts
                     .endorsements
                     .first_expiry(self.parts.discovery.ticket_refusals()),
-                ..self.parts.attestation.lock().clone()
+                ..attestation
             },
             rotations: transport
                 .keyring()

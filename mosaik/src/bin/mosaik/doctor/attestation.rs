@@ -1,5 +1,4 @@
-//! Names the nodes that attestation refuses, faults of policy documents, collateral that is about to expire,
-//! and members with different storage keys.
+//! Names the nodes that attestation refuses, faults of policy documents, and collateral that is about to expire.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -8,7 +7,7 @@ use std::{
 
 use mosaik::{
     PeerId,
-    inspect::{AccessRecord, GroupOverview, Survey},
+    inspect::{AccessRecord, Survey},
 };
 
 use super::Finding;
@@ -48,23 +47,8 @@ pub fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
             format!("{peers}: collateral expires at {date}, and attestation fails from then on");
         Finding::warning(CHECK, text, NEWER_COLLATERAL)
     });
-    let keys = overview.groups.iter().filter_map(|group| check_keys(observer, survey, group));
     let documents = check_documents(observer, survey).into_iter();
-    documents.chain(refusals).chain(expiries).chain(keys).collect()
-}
-
-/// Notes a group whose confidential members have different storage keys, as during a change of the key.
-fn check_keys(observer: &Observer, survey: &Survey, group: &GroupOverview) -> Option<Finding> {
-    let keys = group.members.iter().filter_map(|member| {
-        Some((member.peer, survey.response(&member.peer)?.as_ref().ok()?.attestation.storage_key?))
-    });
-    let sides = Vec::from_iter(observer.titles_by_reason(keys).into_iter().map(|(_, peers)| peers));
-
-    (sides.len() > 1).then(|| {
-        let text = format!("{} has several storage keys: {}", group.title, sides.join(" against "));
-        let advice = "replace the members that have the old one, and keep it until then";
-        Finding { advice: Some(advice.into()), ..Finding::note(CHECK, text) }
-    })
+    documents.chain(refusals).chain(expiries).collect()
 }
 
 /// Finds nodes whose data is ahead of their documents, and different documents of one epoch.

@@ -2,6 +2,7 @@
 
 mod access;
 mod attestation;
+mod encryption;
 mod machine;
 mod peers;
 mod pipelines;

@@ -45,6 +45,7 @@ pub async fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
 
     let all = all.chain(checks.upgrades()).chain(tolerated.map(|text| Finding::ok("quorum", text)));
     all.chain(super::attestation::check(observer, survey))
+        .chain(super::encryption::check(observer, survey, &checks.overview.groups))
         .chain(shards::check(observer, survey, &checks.overview))
         .chain(super::roles::check(&checks.overview.roles))
         .chain(super::pipelines::check(observer, &checks.overview.pipelines))
@@ -71,6 +72,7 @@ pub fn health(observer: &Observer, survey: &Survey) -> Vec<Finding> {
     // `status` shows only the first findings, and a refusal is the cause of those about groups.
     super::attestation::check(observer, survey)
         .into_iter()
+        .chain(super::encryption::check(observer, survey, &checks.overview.groups))
         .chain(shards::check(observer, survey, &checks.overview))
         .chain(checks.groups())
         .chain(super::roles::check(&checks.overview.roles))
