@@ -23,7 +23,9 @@ pub(super) fn expand(model: &Model) -> TokenStream {
         let shards = model.is_sharded().then(|| shards::expand(model, &names));
         hints::only_block(&model.name, &quote!(#hints #enums #machine #handle #shards))
     });
-    quote!(#block #rest)
+
+    // The order of a hash table differs between members. The block's own attributes follow, and so win.
+    quote!(#[warn(clippy::iter_over_hash_type)] #block #rest)
 }
 
 /// The names of the generated items.
