@@ -291,8 +291,8 @@ impl Network {
     /// Items whose `send` has returned are brought to the connected consumers, even if they read them later:
     /// their nodes buffer up to 32 MiB for each consumer. That ends when all remaining consumers have been
     /// silent for the departure window (`graceful_departure_window`, 500 ms; eight round trips, and a second
-    /// more with TCP lanes, if that is longer). It ends after 3 s at the latest, or after one window if that is
-    /// longer. Items that have not arrived by then are lost.
+    /// more with TCP lanes, if that is longer). It ends a second before the shutdown timeout at the
+    /// latest. Items that have not arrived by then are lost.
     ///
     /// A node with the only current copy of a group in memory first sends it to a connected member that
     /// is no observer. If there is none, it dials its missing bootstrap nodes and remembered peers

@@ -14,10 +14,6 @@ use tokio_util::{
     task::{TaskTracker, task_tracker::TaskTrackerToken},
 };
 
-/// The longest time that a stopping node waits for consumers that report progress, unless the
-/// departure window is longer. Items that they have not received by then are lost.
-const DEPART_WITHIN: Duration = Duration::from_secs(3);
-
 /// The departure of a node, as its producers see it. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct StreamsDeparture {
@@ -53,25 +49,19 @@ impl StreamsDeparture {
     }
 
     /// Ends all producers and waits for their consumers, as long as they report something at least
-    /// once in each `window`.
+    /// once in each `window`. The caller bounds the time in all.
     pub(super) async fn depart(&self, window: Duration) {
         self.begun.cancel();
         self.producers.close();
 
-        let all_received = async {
-            let count = || self.reports.load(Ordering::Relaxed);
-            let mut before = count();
-            while timeout(window, self.producers.wait()).await.is_err() {
-                let now = count();
-                if now == before {
-                    return false;
-                }
-                before = now;
+        let mut before = self.reports.load(Ordering::Relaxed);
+        while timeout(window, self.producers.wait()).await.is_err() {
+            let reports = self.reports.load(Ordering::Relaxed);
+            if reports == before {
+                tracing::info!("some consumers did not receive everything before the node stopped");
+                return;
             }
-            true
-        };
-        if !timeout(DEPART_WITHIN.max(window), all_received).await.unwrap_or(false) {
-            tracing::info!("some consumers did not receive everything before the node stopped");
+            before = reports;
         }
     }
 }
@@ -85,7 +75,7 @@ mod tests {
     const WINDOW: Duration = Duration::from_millis(500);
 
     #[tokio::test(start_paused = true)]
-    async fn a_departure_lasts_as_long_as_consumers_report_and_has_a_bound() {
+    async fn departure_lasts_as_long_as_consumers_report() {
         let departure = async |reports_for: Duration| {
             let leaving = StreamsDeparture::default();
             let _producer = leaving.producer();
@@ -103,9 +93,8 @@ mod tests {
             }
         };
         assert!(departure(Duration::ZERO).await <= 2 * WINDOW);
-        let long = departure(4 * WINDOW).await;
-        assert!(long >= 4 * WINDOW && long <= 6 * WINDOW, "{long:?}");
-        assert_eq!(departure(Duration::from_secs(60)).await, DEPART_WITHIN);
+        let long = departure(40 * WINDOW).await;
+        assert!(long >= 40 * WINDOW && long <= 42 * WINDOW, "{long:?}");
         let begun = Instant::now();
         StreamsDeparture::default().depart(WINDOW).await;
         assert_eq!(begun.elapsed(), Duration::ZERO, "nobody is waited for");

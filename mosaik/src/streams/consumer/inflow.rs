@@ -43,13 +43,15 @@ pub(super) struct Inflow {
     /// This inflow's share of `total`: the bytes buffered or last handed out.
     counted: usize,
     total: HeldBytes,
+    /// True if the application has read from the stream since the last [`Self::poll_hold`].
+    was_read: bool,
 }
 
 impl Inflow {
     pub(super) fn new(stream: RecvStream) -> Self {
         let held = BytesMut::new();
         let total = HeldBytes::default();
-        Self { stream, held, end: None, counted: 0, total }
+        Self { stream, held, end: None, counted: 0, total, was_read: false }
     }
 
     /// Reads chunks, buffered data first; `None` at the end of the stream.
@@ -65,10 +67,13 @@ impl Inflow {
 
         // The chunks handed out before have been consumed.
         self.release();
-        match &self.end {
-            Some(end) => Poll::Ready(end.clone().map(|()| None)),
-            None => self.stream.poll_read_chunks(cx, bufs),
+        if let Some(end) = &self.end {
+            return Poll::Ready(end.clone().map(|()| None));
         }
+
+        let read = self.stream.poll_read_chunks(cx, bufs);
+        self.was_read |= read.is_ready();
+        read
     }
 
     /// Takes what has arrived into memory.
@@ -80,6 +85,10 @@ impl Inflow {
         match &self.end {
             Some(Ok(())) => return Poll::Ready(BufferingStatus::All),
             Some(Err(_)) => return Poll::Ready(BufferingStatus::Refused),
+            // A waiting application takes the pieces of a large item first, and acknowledges none of them.
+            None if std::mem::take(&mut self.was_read) => {
+                return Poll::Ready(BufferingStatus::More);
+            }
             None if total.0.load(Ordering::Relaxed) >= HELD_BYTES => {
                 return Poll::Ready(BufferingStatus::Refused);
             }

@@ -144,8 +144,9 @@ thread_local! {
 ///
 /// A shutdown transfers up to 32 MiB of remaining items to each consumer, even one that is not
 /// reading. It stops waiting when all remaining consumers have been silent for the [departure
-/// window](crate::discovery::Config::graceful_departure_window). It waits for at most 3 s in all,
-/// or for that window if it is longer. Items that have not arrived by then are lost.
+/// window](crate::discovery::Config::graceful_departure_window). Otherwise it goes on until a second
+/// before the [shutdown timeout](crate::network::NetworkBuilder::with_shutdown_timeout). Items that
+/// have not arrived by then are lost.
 pub struct Producer<D> {
     handle: Arc<ProducerOwner>,
     codec: Codec<D>,

@@ -75,6 +75,48 @@ async fn shutdown_delivers_items_over_a_slow_link() {
     }
 }
 
+/// Stops a node that has just sent 4 MB in `count` items over a link of so many bytes a second.
+/// Returns the time that this took, and the number of items that arrived.
+async fn shut_down_with_backlog(count: usize, bandwidth: u64, is_read: bool) -> (Duration, usize) {
+    // A simulated link delivers up to 896 KiB at once, and is silent until then.
+    let config =
+        discovery::Config::builder().with_graceful_departure_window(Duration::from_secs(4));
+    let mut n = nodes_with(2, config).await;
+    n.set_links(LinkQuality::default().with_bandwidth(bandwidth));
+    let mut consumer = n[1].streams().consume::<Bytes>();
+    let reading = tokio::spawn(async move {
+        if !is_read {
+            sleep(Duration::from_secs(20)).await;
+        }
+        let mut received = 0;
+        while let Ok(Some(_)) = timeout(Duration::from_secs(20), consumer.recv()).await {
+            received += 1;
+        }
+        received
+    });
+
+    let producer = n[0].streams().produce::<Bytes>();
+    send_all(&producer, vec![vec![7; 4_000_000 / count].into(); count]).await;
+    let begun = Instant::now();
+    n.remove(0).shutdown().await;
+    (begun.elapsed(), reading.await.unwrap())
+}
+
+#[tokio::test(start_paused = true)]
+async fn shutdown_goes_on_delivering_while_items_arrive() {
+    for (count, is_read) in [(400, true), (400, false), (1, true), (1, false)] {
+        let (took, received) = shut_down_with_backlog(count, 600_000, is_read).await;
+        assert_eq!(received, count, "after {took:?}, is_read: {is_read}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn shutdown_stops_delivering_when_its_goodbye_is_due() {
+    let (took, received) = shut_down_with_backlog(400, 300_000, true).await;
+    assert!(took >= Duration::from_secs(8) && took <= Duration::from_secs(9), "{took:?}");
+    assert!((70..400).contains(&received), "{received}");
+}
+
 #[tokio::test(start_paused = true)]
 async fn shutdown_delivers_unflushed_items() {
     let kept = std::cell::Cell::new(None);
