@@ -121,6 +121,9 @@ pub(super) struct ConsumerMeter {
     /// Subscriptions that ended because of what the producer sent.
     faults: Reasons,
     undecodable: AtomicU64,
+    gaps: AtomicU64,
+    /// The items in the gaps whose size is known.
+    missed: AtomicU64,
     /// Items that a member left unread, and that no producer can reassign.
     pub(super) lost: AtomicU64,
     /// Messages about subscriptions that were not understood.
@@ -137,6 +140,8 @@ impl ConsumerMeter {
             intent,
             faults: Reasons::default(),
             undecodable: AtomicU64::new(0),
+            gaps: AtomicU64::new(0),
+            missed: AtomicU64::new(0),
             lost: AtomicU64::new(0),
             unknown: AtomicU64::new(0),
             received: Stats::new(),
@@ -153,6 +158,12 @@ impl ConsumerMeter {
 
     pub(super) fn count_undecodable(&self) {
         self.undecodable.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn count_gap(&self, missed: u64) {
+        self.gaps.fetch_add(1, Ordering::Relaxed);
+        // The number comes from the producer.
+        self.missed.update(Ordering::Relaxed, Ordering::Relaxed, |sum| sum.saturating_add(missed));
     }
 
     /// Sets the number of connected producers.
@@ -183,6 +194,8 @@ impl Metered for ConsumerMeter {
         let undecodable = self.undecodable.load(Ordering::Relaxed);
         sample.of(stream, &telemetry::CONSUMER_ITEMS_UNDECODABLE, undecodable);
         sample.of(stream, &telemetry::CONSUMER_ITEMS_LOST, self.lost.load(Ordering::Relaxed));
+        sample.of(stream, &telemetry::CONSUMER_GAPS, self.gaps.load(Ordering::Relaxed));
+        sample.of(stream, &telemetry::CONSUMER_ITEMS_MISSED, self.missed.load(Ordering::Relaxed));
 
         sample.of(stream, &telemetry::DATUMS_TOTAL, items);
         sample.of(stream, &telemetry::BYTES_TOTAL, bytes);

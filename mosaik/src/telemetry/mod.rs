@@ -193,6 +193,10 @@ metrics! {
         "Items skipped because they failed to decode";
     CONSUMER_ITEMS_LOST: Counter "mosaik.streams.consumer.items.lost" Count Stream
         "Items left unread after their producer had ended, or cut off by the end of a drain";
+    CONSUMER_GAPS: Counter "mosaik.streams.consumer.gaps" Count Stream
+        "Gaps in what a consumer received, also those of unknown size after a producer's restart";
+    CONSUMER_ITEMS_MISSED: Counter "mosaik.streams.consumer.items.missed" Count Stream
+        "Items in the gaps of known size";
     CONSUMER_BYTES_RECEIVED: Counter "mosaik.streams.consumer.bytes.received" Bytes Stream
         "Bytes of items received, without framing and encryption";
     MESSAGES_UNKNOWN: Counter "mosaik.streams.messages.unknown" Count Stream

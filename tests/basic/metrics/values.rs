@@ -6,6 +6,7 @@ use mosaik::{
     futures::StreamExt,
     groups::{ConsensusConfig, GroupKey},
     primitives::ShortFmtExt,
+    streams::producer::OnLag,
     tickets::SharedKey,
 };
 use mosaik_tests::{discover_all, lone, nodes, secs, unique_name, within};
@@ -78,6 +79,27 @@ async fn both_ends_of_a_stream_are_counted_where_they_are() {
     let total = scrape.value(&a, "mosaik_streams_consumer_items_received", &labels);
     assert_eq!(total, Some(100), "counters stay");
     assert!(scrape.value(&a, "mosaik_discovery_peers_departed", &[]) >= Some(1));
+}
+
+#[tokio::test]
+async fn gaps_are_counted_at_the_consumer() {
+    let node = exporting(lone(&unique_name())).build().await.unwrap();
+    let builder = node.streams().producer::<u64>().with_stream_id(STREAM).with_buffer_size(8);
+    let producer = builder.on_lag(OnLag::DropOldest).build().unwrap();
+    let mut consumer =
+        node.streams().consumer::<u64>().with_stream_id(STREAM).include_local().build();
+    within(secs(5), "the subscription", producer.when().subscribed()).await;
+
+    (0..50_000).for_each(|item| producer.try_send(item).unwrap());
+    while within(secs(5), "an item", consumer.next()).await != Some(49_999) {}
+    let stream = StreamId::from(STREAM).short().to_string();
+    let labels = [("stream", stream.as_str()), ("intent", STREAM)];
+    let scrape = scrape_until(address(&node), "the missed items", |scrape| {
+        let missed = scrape.value(&node, "mosaik_streams_consumer_items_missed", &labels);
+        missed == Some(consumer.missed())
+    })
+    .await;
+    assert!(scrape.value(&node, "mosaik_streams_consumer_gaps", &labels) >= Some(1));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

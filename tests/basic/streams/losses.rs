@@ -1,6 +1,6 @@
 //! The log of a reliable stream that waits, or gives items up.
 
-use mosaik::{Network, futures::StreamExt};
+use mosaik::{Network, futures::StreamExt, streams::producer::OnLag};
 use mosaik_tests::{node_log::NodeLog, secs};
 use tokio::time::sleep;
 use tracing::Level;
@@ -46,6 +46,43 @@ async fn stall_and_missing_successor_are_warnings(nodes: [Network; 2]) {
     sleep(secs(7)).await;
     let line = format!("has given up {sent} of its items: a share group was left without a member");
     assert_eq!(log.count(&line), 1, "{}", log.lines());
+}
+
+#[mosaik::network_test(sim)]
+async fn consumer_warns_of_gaps_once_a_minute(nodes: [Network; 2]) {
+    let log = NodeLog::listen();
+    let builder = nodes[0].streams().producer::<u64>().with_buffer_size(8);
+    let producer = builder.on_lag(OnLag::DropOldest).build().unwrap();
+    let mut consumer = nodes[1].streams().consume::<u64>();
+    producer.when().online().await;
+
+    for (pause, lines) in [(0, 1), (1, 1), (60, 2)] {
+        sleep(secs(pause)).await;
+        let before = consumer.missed();
+        (0..100).for_each(|item| producer.try_send(item).unwrap());
+        while consumer.recv().await != Some(99) {}
+        assert!(consumer.missed() > before);
+        assert_eq!(log.count("has missed"), lines, "{}", log.lines());
+    }
+}
+
+#[mosaik::network_test(sim, timeout = "1h")]
+async fn consumer_warns_of_a_producer_that_ends_without_a_goodbye(nodes: [Network; 3]) {
+    let log = NodeLog::listen();
+    let producers = [0, 1].map(|node| nodes[node].streams().produce::<u64>());
+    let mut consumer = nodes[2].streams().consume::<u64>();
+    for producer in &producers {
+        producer.send(7).await.unwrap();
+        assert_eq!(consumer.recv().await, Some(7));
+    }
+
+    nodes[0].leave().await;
+    sleep(secs(600)).await;
+    assert_eq!(log.count("may have missed"), 0, "{}", log.lines());
+
+    nodes.crash(1);
+    sleep(secs(600)).await;
+    assert_eq!(log.count("may have missed the last items"), 1, "{}", log.lines());
 }
 
 #[mosaik::network_test(sim)]

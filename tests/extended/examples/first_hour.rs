@@ -164,7 +164,7 @@ fn refused_consumer_logs_it_and_is_admitted_with_the_label() {
 
 #[test]
 #[cfg_attr(not(unix), ignore = "needs Unix")]
-fn restarted_producer_is_received_without_a_warning() {
+fn restarted_producer_is_received_with_a_warning_of_the_gap() {
     let mut hour = Hour::new("killed and started again");
     let data = TempDir::new().unwrap();
     let greet = ["greet", "--data-dir", data.path().to_str().unwrap()];
@@ -175,7 +175,11 @@ fn restarted_producer_is_received_without_a_warning() {
     while listener.process.line_within(Duration::from_millis(500)).is_some() {}
     let greeter = hour.start(&greet);
     listener.prints("hello");
-    [greeter, listener].iter().for_each(Program::assert_no_warnings);
+    greeter.assert_no_warnings();
+
+    listener.await_log(&["may have missed items"]);
+    let log = listener.log();
+    assert!(log.matches("WARN").count() == 1 && !log.contains("ERROR"), "{log}");
 }
 
 #[test]

@@ -1,17 +1,26 @@
 //! Events about a consumer's channels.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::Duration,
+};
 
-use tokio::sync::broadcast;
+use tokio::{sync::broadcast, time::Instant};
 
 use crate::{
     id::PeerId,
     lifecycle::EventSender,
-    streams::{CodecError, SubscribeError},
+    streams::{CodecError, SubscribeError, meter::ConsumerMeter, status::Channel},
+    util::sync::Mutex,
 };
 
 /// The number of events that a listener may lag. Beyond it, it gets the count of missed events.
 const BACKLOG: usize = 256;
+/// The least time between two warnings of one consumer about gaps. Its metrics count them all.
+const GAP_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Something has happened to one of a consumer's channels, see
 /// [`Consumer::events`](super::Consumer::events).
@@ -34,7 +43,7 @@ pub enum Event {
         error: SubscribeError,
     },
     /// Items of a producer are missing. Reported after all earlier items were received, and
-    /// before any later one is.
+    /// before any later one is. It is also logged as a warning, at most once a minute.
     Gap(Gap),
     /// The type refuses an item of a producer, or panics while it reads it, or the item has a
     /// variant or a number that this version of the type cannot hold. The item is skipped, in a
@@ -81,15 +90,16 @@ pub struct Delivery<D> {
 pub(super) struct ConsumerEvents {
     sender: EventSender<Event>,
     missed: AtomicU64,
-}
-
-impl Default for ConsumerEvents {
-    fn default() -> Self {
-        Self { sender: EventSender::new(BACKLOG), missed: AtomicU64::new(0) }
-    }
+    meter: Arc<ConsumerMeter>,
+    gap_logged_at: Mutex<Option<Instant>>,
 }
 
 impl ConsumerEvents {
+    pub(super) fn new(meter: Arc<ConsumerMeter>) -> Self {
+        let sender = EventSender::new(BACKLOG);
+        Self { sender, missed: AtomicU64::new(0), meter, gap_logged_at: Mutex::default() }
+    }
+
     pub(super) fn close(&self) {
         self.sender.close();
     }
@@ -117,9 +127,47 @@ impl ConsumerEvents {
         self.emit(Event::Undecodable { producer, error: error.clone() });
     }
 
-    pub(super) fn gap(&self, producer: PeerId, missed: Option<u64>) {
+    pub(super) fn gap(&self, channel: &Channel, missed: Option<u64>) {
         self.count_missed(missed.unwrap_or_default());
-        tracing::debug!(producer = %producer.fmt_short(), ?missed, "items are missing");
-        self.emit(Event::Gap(Gap { producer, missed }));
+        self.meter.count_gap(missed.unwrap_or_default());
+        self.log_gap(channel, missed);
+        self.emit(Event::Gap(Gap { producer: channel.producer, missed }));
+    }
+
+    /// Reports a producer that has gone while it was disconnected. Only it knows what is missing.
+    pub(super) fn producer_lost(&self, stream: &str, producer: PeerId) {
+        self.meter.count_gap(0);
+        if self.may_log_gap() {
+            let producer = producer.fmt_short();
+            tracing::warn!(
+                "\"{stream}\" may have missed the last items of {producer}, which has gone while it was disconnected; see how it ended"
+            );
+        }
+    }
+
+    fn may_log_gap(&self) -> bool {
+        let mut logged_at = self.gap_logged_at.lock();
+        if logged_at.is_some_and(|at| at.elapsed() < GAP_LOG_INTERVAL) {
+            return false;
+        }
+        *logged_at = Some(Instant::now());
+        true
+    }
+
+    fn log_gap(&self, channel: &Channel, missed: Option<u64>) {
+        if !self.may_log_gap() {
+            return;
+        }
+
+        let stream = &channel.name;
+        let producer = channel.producer.fmt_short();
+        match missed {
+            Some(count) => tracing::warn!(
+                "\"{stream}\" has missed {count} items of {producer}; see that producer's log and its `on_lag`"
+            ),
+            None => tracing::warn!(
+                "\"{stream}\" may have missed items, since {producer} is a new producer; see how the previous one ended"
+            ),
+        }
     }
 }

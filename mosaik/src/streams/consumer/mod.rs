@@ -124,8 +124,8 @@ impl ConsumerState {
     ) -> Self {
         let roster = Roster::new(config.name.clone());
         let when = When::new(roster.clone(), &*config.online_when);
-        let events = Arc::new(ConsumerEvents::default());
         let meter = ConsumerMeter::new(config.stream_id, config.intent.clone());
+        let events = Arc::new(ConsumerEvents::new(meter.clone()));
 
         Self {
             drain: config.group.map(|group| MemberDrain::new(streams, config.stream_id, group)),

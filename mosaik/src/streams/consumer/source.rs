@@ -200,7 +200,7 @@ impl ItemSource {
     /// Resumes at the application's position `offset`: skips duplicates, and reports any gap.
     pub(super) fn follow(&mut self, offset: Option<StreamOffset>, events: &ConsumerEvents) {
         if let Some(MissingItems(count)) = offset.and_then(|offset| self.position.follow(offset)) {
-            events.gap(self.channel.producer, count);
+            events.gap(&self.channel, count);
         }
     }
 
@@ -339,7 +339,7 @@ impl ItemSource {
     #[cold]
     pub(super) fn apply_mark(&mut self, mark: FrameMark, events: &ConsumerEvents) {
         if let Some(MissingItems(count)) = self.position.apply_mark(mark) {
-            events.gap(self.channel.producer, count);
+            events.gap(&self.channel, count);
         }
     }
 
