@@ -9,6 +9,7 @@ pub(super) mod conversion;
 mod drain;
 mod events;
 mod inflow;
+mod interrupted;
 pub(super) mod position;
 mod reader;
 pub(crate) mod report;
@@ -37,8 +38,8 @@ pub use self::{
     events::{Delivery, Event, Gap},
 };
 use self::{
-    context::SubscriptionContext, drain::MemberDrain, events::ConsumerEvents, reader::Reader,
-    source::ItemSource, worker::Worker,
+    context::SubscriptionContext, drain::MemberDrain, events::ConsumerEvents,
+    interrupted::InterruptedPositions, reader::Reader, source::ItemSource, worker::Worker,
 };
 use super::{
     StreamsState,
@@ -105,6 +106,7 @@ struct ConsumerState {
     /// Distinguishes this consumer from others on the same node.
     id: u64,
     reader: Mutex<Reader>,
+    interrupted: InterruptedPositions,
     events: Arc<ConsumerEvents>,
     meter: Arc<ConsumerMeter>,
     roster: Roster,
@@ -133,6 +135,7 @@ impl ConsumerState {
             schema,
             id,
             reader: Mutex::new(Reader::new(events.clone(), meter.clone())),
+            interrupted: InterruptedPositions::default(),
             events,
             meter,
             roster,

@@ -49,6 +49,10 @@ pub(super) struct Subscription {
     retry: SubscriptionRetry,
     /// The data of the subscription before, which may not have been read to the end.
     draining: Option<oneshot::Receiver<()>>,
+    /// The producer to which the application's position belongs, unless that has sent everything.
+    unfinished: Option<PeerId>,
+    /// True if the last accepted subscription has broken, without a goodbye of the producer.
+    is_broken: bool,
     /// A digest of the producer and the layout that were last logged as compatible.
     logged_layout: Option<UniqueId>,
     /// The change that would work, if the last attempt ended with incompatible types.
@@ -94,6 +98,8 @@ impl Subscription {
             dial,
             retry,
             draining: None,
+            unfinished: None,
+            is_broken: false,
             logged_layout: None,
             advice: None,
         }
@@ -104,6 +110,7 @@ impl Subscription {
         while self.peer.has_changed().is_ok() {
             let Some(entry) = self.peer.borrow_and_update().clone() else {
                 if self.is_read().await {
+                    self.report_lost_producer();
                     break;
                 }
                 continue;
@@ -127,7 +134,33 @@ impl Subscription {
             self.retry.wait(until, &mut self.peer, version, &self.context.transport).await;
         }
 
+        self.save_position();
         self.context.report(Report::Ended { number: self.number });
+    }
+
+    fn report_lost_producer(&self) {
+        if let Some(producer) = self.unfinished
+            && self.is_broken
+        {
+            self.core.events.producer_lost(&self.core.config.name, producer);
+        }
+    }
+
+    /// Leaves the application's position to a later subscription, if the stream was interrupted.
+    fn save_position(&self) {
+        let offset = self.core.reader.lock().offset(self.number);
+        if let (Some(producer), Some(offset)) = (self.unfinished, offset) {
+            self.core.interrupted.insert(producer, offset);
+        }
+    }
+
+    /// Takes over the position that an earlier subscription has left.
+    fn restore_position(&mut self, producer: PeerId) {
+        let follows_one = self.core.config.preferences.is_some();
+        if let Some(offset) = self.core.interrupted.take(producer, follows_one) {
+            self.core.reader.lock().expect(self.number, offset);
+            self.unfinished = Some(producer);
+        }
     }
 
     /// Waits until the remaining data of a producer that withdrew the stream are read; it is still
@@ -169,6 +202,7 @@ impl Subscription {
             return lost(CloseReason::Cancelled);
         }
 
+        self.restore_position(*entry.id());
         let slot = link.reserve_bulk();
         let mut control = match self.send_request(&link, &slot).await {
             Ok(control) => control,
@@ -288,6 +322,7 @@ impl Subscription {
         let offset = self.core.config.group.is_none().then_some(offset);
         if let Some(offset) = offset {
             self.core.reader.lock().expect(self.number, offset);
+            self.unfinished = Some(channel.producer);
         }
 
         let (info, state) = ChannelInfo::new(channel.clone(), entry.clone());
@@ -327,6 +362,8 @@ impl Subscription {
 
         let ended_by = self.until_ended(entry, &mut control, &mut ended, &taken).await;
         self.retry.on_disconnected(channel.stats.uptime());
+        self.is_broken = ended_by.ending == SubscriptionEndKind::Broken
+            && ended_by.error != SubscribeError::Lost(CloseReason::GracefulShutdown);
 
         state.send_replace(State::Terminated);
         self.report_channel(None);
@@ -341,11 +378,12 @@ impl Subscription {
     /// Ends the subscription. Returns the control stream if it is still needed for
     /// acknowledgements.
     fn close(
-        &self,
+        &mut self,
         mut control: SubscriptionControl,
         ending: SubscriptionEndKind,
     ) -> Option<SubscriptionControl> {
         if ending == SubscriptionEndKind::Complete {
+            self.unfinished = None;
             return Some(control);
         }
 

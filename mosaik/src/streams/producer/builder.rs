@@ -338,14 +338,18 @@ impl<D, S> Builder<'_, D, S> {
         self
     }
 
-    /// Sets how long a consumer's position is kept after the producer notices that its connection
-    /// broke. Within that time the consumer resumes with no gap and no duplicate. Default 10 s;
-    /// zero keeps nothing, `Duration::MAX` keeps it for ever.
+    /// Sets exactly how long a consumer's position is kept after the producer notices that its
+    /// connection broke. Within that time the consumer resumes with no gap and no duplicate. Zero
+    /// keeps nothing, `Duration::MAX` keeps it for ever.
     ///
     /// Meanwhile the consumer does not count as subscribed. Under [`OnLag::Block`] the producer
     /// waits for it when its window is full; if other consumers are connected, only at 32 MiB or
-    /// 500,000 items. A share group is kept for as long after its last member has left. Unless this is
-    /// set, a reliable producer keeps it [longer](crate::streams::consumer::Builder::in_group).
+    /// 500,000 items. A share group is kept for as long after its last member has left.
+    ///
+    /// If this is not set, the window is 10 s. After it, a reliable producer without an undelivered sink
+    /// waits no more, but still keeps up to 32 MiB or 500,000 items, until discovery
+    /// [forgets](crate::discovery::Config::purge_after) the consumer's node. It also keeps a share group
+    /// [longer](crate::streams::consumer::Builder::in_group).
     ///
     /// The other consumers pause for about a second at most, in which the producer finds that the
     /// consumer's node is silent. Outside a share group, nothing is kept for a consumer whose

@@ -53,10 +53,11 @@ pub struct ProducerConfig {
     pub retain: usize,
     /// The series that other producers send as well, and the number of the first item in it.
     pub(in crate::streams) series: Option<(UniqueId, u64)>,
-    /// The time for which a disconnected consumer's position is kept. After it, the consumer
-    /// reports what it missed as a gap.
+    /// The time for which senders may wait for a disconnected consumer; see
+    /// [`with_resume_window`](super::Builder::with_resume_window).
     pub resume_window: Duration,
     /// The further time for which a share group without members is kept, while it holds up no sender.
+    /// Zero if the program has set the resume window: nothing is then kept beyond that, for any consumer.
     pub(in crate::streams) successor_window: Duration,
     /// The longest time that a consumer without progress may hold up others. After it the consumer
     /// is cut with `TooSlow`.

@@ -55,8 +55,8 @@ impl LossCause {
                 consumers pause for longer"
             }
             Self::Disconnected => {
-                "a consumer did not reconnect in time; see `with_resume_window`, and raise it if \
-                consumers need longer"
+                "a consumer did not reconnect while they could be kept; check its node and the \
+                network, or make senders wait longer with `with_resume_window`"
             }
             Self::ConsumerRestarted => "a consumer's node has restarted",
             Self::ConsumerLeft => "a consumer has left",

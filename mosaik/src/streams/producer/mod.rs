@@ -125,7 +125,7 @@ thread_local! {
 /// | `reason` | cause |
 /// | --- | --- |
 /// | `too_slow` | a consumer [stalled](Builder::with_stall_timeout) |
-/// | `disconnected` | a consumer did not [reconnect](Builder::with_resume_window) in time |
+/// | `disconnected` | a consumer did not [reconnect](Builder::with_resume_window) while its items could be kept |
 /// | `consumer_restarted` | a consumer's node was killed and started again |
 /// | `not_allowed` | a consumer stopped meeting the producer's requirements |
 /// | `no_member` | a share group's last member had no successor in time |

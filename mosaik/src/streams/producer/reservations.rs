@@ -11,7 +11,7 @@ use crate::{
     id::{PeerId, UniqueId},
 };
 
-/// The step by which a group's reservation is prolonged, and so the longest that it holds up a sender.
+/// The step by which a reservation is prolonged, and so the longest that a group's holds up a sender.
 const PROLONGATION: Duration = Duration::from_secs(1);
 
 /// The part of the ring that a reservation keeps.
@@ -72,9 +72,15 @@ impl ResumeReservations {
         Some(self.0.remove(oldest).0)
     }
 
-    /// Takes the cursors of a consumer that has returned.
-    pub(super) fn take_cursors(&mut self, key: ConsumerKey) -> Vec<ResumeTarget> {
-        self.take(|target, _| matches!(target, ResumeTarget::Cursor(of, ..) if *of == key))
+    /// Takes those cursors of a consumer that `select` accepts.
+    pub(super) fn take_cursors(
+        &mut self,
+        key: ConsumerKey,
+        select: impl Fn(CursorId) -> bool,
+    ) -> Vec<ResumeTarget> {
+        self.take(|target, _| {
+            matches!(target, ResumeTarget::Cursor(of, cursor, _) if *of == key && select(*cursor))
+        })
     }
 
     /// Takes the cursors of consumers that cannot resume, because their node has started again.
@@ -109,6 +115,21 @@ impl ResumeReservations {
             }
         }
         new
+    }
+
+    /// Prolongs the expired reservations of the cursors that `keep` accepts.
+    pub(super) fn prolong_cursors(
+        &mut self,
+        now: Instant,
+        keep: impl Fn(&PeerId, CursorId) -> bool,
+    ) {
+        for (target, until) in self.0.iter_mut().filter(|(_, until)| *until <= now) {
+            if let ResumeTarget::Cursor((peer, _), cursor, _) = target
+                && keep(peer, *cursor)
+            {
+                *until = now + PROLONGATION;
+            }
+        }
     }
 
     pub(super) fn take_expired(&mut self, now: Instant) -> Vec<ResumeTarget> {

@@ -153,6 +153,11 @@ impl Worker {
             );
         }
 
+        let catalog = self.discovery.catalog();
+        self.reservations.prolong_cursors(now, |peer, cursor| {
+            catalog.get_signed(peer).is_some() && self.core.keep_overdue(cursor)
+        });
+
         release(&self.core, self.reservations.take_expired(now), LossCause::Disconnected);
     }
 
@@ -276,7 +281,9 @@ impl Worker {
     }
 
     fn attach(&mut self, number: u64, stream: SendStream) -> Option<AttachResponse> {
-        let key = self.members.get(&number)?.key;
+        let AdmittedConsumer { key, start, .. } = **self.members.get(&number)?;
+        self.release_unresumed(key, start);
+
         let suspect = self.is_suspect(&key.0);
         let member = self.members.get_mut(&number)?;
         member.suspect = suspect;
@@ -304,10 +311,17 @@ impl Worker {
         attached.map(|outlet| AttachResponse { outlet, from })
     }
 
+    /// Counts the loss of a returning consumer that names no position, or whose items have ceased to fit.
+    fn release_unresumed(&mut self, key: ConsumerKey, start: CursorStart) {
+        let resumes = matches!(start, CursorStart::At(_));
+        let is_lost = |cursor| !resumes || self.core.progress(cursor).is_none();
+        release(&self.core, self.reservations.take_cursors(key, is_lost), LossCause::Disconnected);
+    }
+
     /// Releases the reservation and the stale subscriptions of a consumer that has returned.
     fn supersede(&mut self, key: ConsumerKey, number: u64) {
         let core = &self.core;
-        for target in self.reservations.take_cursors(key) {
+        for target in self.reservations.take_cursors(key, |_| true) {
             if let ResumeTarget::Cursor(_, cursor, _) = target {
                 core.remove_without_loss(cursor);
             }

@@ -8,7 +8,6 @@ async fn assert_others_go_on(mut n: Vec<Network>, victim: Consumer<u64>, restart
     let producer = n[0].streams().produce::<u64>();
     let finished = FinishedItems::default();
     finished.read(n[1].streams().consume());
-    let is_member = victim.config().group.is_some();
     tokio::spawn(victim.count());
     producer.when().subscribed().minimum_of(2).await;
 
@@ -25,8 +24,8 @@ async fn assert_others_go_on(mut n: Vec<Network>, victim: Consumer<u64>, restart
     finished.assert_each_once(20_000, SECOND).await;
     assert!(finished.longest_pause() < SECOND * 3 / 2, "{:?}", finished.longest_pause());
 
-    // A share group waits for a successor.
-    if is_member {
+    // A share group waits for a successor, and a consumer until discovery forgets its node.
+    if !restarts {
         assert_eq!(lost(&n[0], &producer), []);
         sleep(SECOND * 610).await;
     }

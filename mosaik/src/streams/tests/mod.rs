@@ -1,5 +1,6 @@
 //! Whole nodes with streams over the simulated network, in virtual time.
 
+mod absent;
 pub(in crate::streams) mod dated;
 mod eligibility;
 mod evolution;

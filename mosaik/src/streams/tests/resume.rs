@@ -87,7 +87,7 @@ async fn unread_items_arrive_once_after_a_broken_connection() {
 async fn gap_after_the_resume_window_is_reported_and_counted() {
     let n = nodes(2).await;
     let builder = n[0].streams().producer::<u64>().online_when(|c| c.minimum_of(0));
-    let producer = builder.build().unwrap();
+    let producer = builder.with_resume_window(Duration::from_secs(10)).build().unwrap();
     let mut consumer = n[1].streams().consume::<u64>();
     let mut events = consumer.events();
     soon(producer.when().subscribed()).await;

@@ -47,13 +47,16 @@ struct ReportedGap {
 
 /// Checks that no item is duplicated or reordered between a subscribed consumer and its producer,
 /// and that every gap is reported; a consumer may begin anywhere. If the producer waits for its
-/// consumers, there may be no gap at all unless the two were partitioned for too long. In a share
-/// group each item reaches some consumer, and all its deliveries but one are marked. The unmarked
-/// one may come last, since a disconnected consumer still holds earlier items.
+/// consumers, there may be no gap at all unless the two were partitioned for longer than its
+/// buffer or discovery lasts. In a share group each item reaches some consumer, and all its deliveries
+/// but one are marked. The unmarked one may come last, since a disconnected consumer still holds
+/// earlier items.
 #[derive(Debug, Default)]
 pub struct Oracle {
     /// Each stream's policy for lagging consumers.
     kinds: Vec<Kind>,
+    /// The size of each item of each producer, by its number.
+    sizes: BTreeMap<Place, Vec<u64>>,
     had: BTreeMap<(Place, Place), Had>,
     /// The latest run of a producer's node that a consumer received anything from.
     runs: BTreeMap<(Place, usize), u32>,
@@ -78,6 +81,11 @@ impl Oracle {
     #[must_use]
     pub fn new(kinds: Vec<Kind>) -> Self {
         Self { kinds, ..Self::default() }
+    }
+
+    /// Records the size of a producer's next item.
+    pub fn sending(&mut self, producer: Place, bytes: u64) {
+        self.sizes.entry(producer).or_default().push(bytes);
     }
 
     /// Records a received item.
@@ -111,7 +119,11 @@ impl Oracle {
                 format!("expected {}: {missing} are missing, {reported} were reported", had.next);
             return self.add_finding(&received, &text);
         }
-        let excused = || self.outages.excuse(consumer.node, producer.node, had.at, at);
+        let excused = || {
+            let sizes = self.sizes.get(&producer).into_iter().flatten();
+            let bytes = sizes.skip(had.next as usize).take(missing as usize).sum();
+            self.outages.excuse((consumer.node, producer.node), had.at, at, bytes)
+        };
         if missing > 0 && kind == Kind::Block && !excused() {
             let text = format!("expected {}: {missing} are lost, and nothing was wrong", had.next);
             self.add_finding(&received, &text);
@@ -312,14 +324,17 @@ mod tests {
         };
         one_finding(&findings(Kind::Block, gap), "4 are lost, and nothing was wrong");
         assert!(findings(Kind::DropOldest, gap).is_empty());
-        for (secs, count) in [(9, 1), (10, 0)] {
+        for (secs, bytes, count) in
+            [(9, 8 << 20, 1), (10, 8 << 20, 0), (199, 7 << 20, 1), (200, 1, 0)]
+        {
             let found = findings(Kind::Block, |it| {
+                (0..6).for_each(|_| it.oracle.sending(B, bytes));
                 it.got(A, B, &[0]).cut(secs).reports_gap(Some(4)).got(A, B, &[5]);
             });
             assert_eq!(found.len(), count, "{found:?}");
         }
         let found = findings(Kind::Block, |it| {
-            it.got(A, B, &[0]).cut(30).got(A, B, &[1, 2]).reports_gap(Some(4)).got(A, B, &[7]);
+            it.got(A, B, &[0]).cut(300).got(A, B, &[1, 2]).reports_gap(Some(4)).got(A, B, &[7]);
         });
         one_finding(&found, "4 are lost, and nothing was wrong");
     }

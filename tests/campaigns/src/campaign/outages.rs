@@ -6,8 +6,13 @@ use mosaik::testing::LinkQuality;
 
 use super::fault::Fault;
 
-/// The time that a producer keeps the subscription of a disconnected consumer.
+/// The shortest outage after which discovery may forget a node: `purge_after`, less the longest interval
+/// between two heartbeats and the clocks' skew.
+const FORGOTTEN_AFTER: Duration = Duration::from_secs(200);
+/// The time for which a producer waits for a disconnected consumer whose items fill its buffer.
 const RESUME_WINDOW: Duration = Duration::from_secs(10);
+/// The bytes that a producer keeps for a disconnected consumer, less some for the items' framing.
+const KEPT_BYTES: u64 = 31 << 20;
 /// The time that a producer waits for a consumer that makes no progress.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Two spells with less than this between them may have been one to a connection that came back in
@@ -65,12 +70,12 @@ impl Outages {
     }
 
     /// Returns true if, between `from` and `to`, the two nodes were separated for so long that the
-    /// producer may have dropped the subscription.
-    pub fn excuse(&self, one: usize, other: usize, from: Duration, to: Duration) -> bool {
-        let between = (one, other);
+    /// producer may have given up items of so many `bytes`.
+    pub fn excuse(&self, between: Way, from: Duration, to: Duration, bytes: u64) -> bool {
+        let kept_for = if bytes >= KEPT_BYTES { RESUME_WINDOW } else { FORGOTTEN_AFTER };
         let kept_apart = |(begun, ended): (Duration, Duration)| {
             let laborious = self.poor.touching(between, ended, ended).next().is_some();
-            ended - begun + if laborious { LABORIOUS } else { Duration::ZERO } >= RESUME_WINDOW
+            ended - begun + if laborious { LABORIOUS } else { Duration::ZERO } >= kept_for
         };
         let slow = |(begun, ended): (Duration, Duration)| ended - begun >= STALL_TIMEOUT;
         self.cuts.touching(between, from, to).any(kept_apart)
@@ -143,11 +148,18 @@ mod tests {
     fn long_cut_explains_later_losses_between_its_two_nodes() {
         let outages =
             after(&[(10, Fault::Cut { from: 0, to: 1 }), (20, Fault::Mend { from: 0, to: 1 })]);
-        assert!(outages.excuse(0, 1, secs(9), secs(25)));
-        assert!(outages.excuse(1, 0, secs(15), secs(25)), "whichever way was cut");
-        assert!(!outages.excuse(0, 2, secs(9), secs(25)), "others were not cut");
-        assert!(!outages.excuse(0, 1, secs(21), secs(25)), "it was over before");
-        assert!(!outages.excuse(0, 1, secs(5), secs(9)), "it had not begun");
+        assert!(outages.excuse((0, 1), secs(9), secs(25), KEPT_BYTES));
+        assert!(outages.excuse((1, 0), secs(15), secs(25), KEPT_BYTES), "whichever way was cut");
+        assert!(!outages.excuse((0, 2), secs(9), secs(25), KEPT_BYTES), "others were not cut");
+        assert!(!outages.excuse((0, 1), secs(21), secs(25), KEPT_BYTES), "it was over before");
+        assert!(!outages.excuse((0, 1), secs(5), secs(9), KEPT_BYTES), "it had not begun");
+    }
+
+    #[test]
+    fn items_that_fit_are_lost_only_once_discovery_forgets_the_node() {
+        let outages = after(&[(0, Fault::Cut { from: 0, to: 1 })]);
+        assert!(!outages.excuse((0, 1), secs(0), secs(199), KEPT_BYTES - 1));
+        assert!(outages.excuse((0, 1), secs(0), secs(200), 1));
     }
 
     #[test]
@@ -156,20 +168,20 @@ mod tests {
             let (from, to) = (0, 1);
             [(at, Fault::Cut { from, to }), (until, Fault::Mend { from, to })]
         };
-        assert!(!after(&cut(10, 19)).excuse(0, 1, secs(9), secs(30)));
+        assert!(!after(&cut(10, 19)).excuse((0, 1), secs(9), secs(30), KEPT_BYTES));
         let near = [cut(10, 16), cut(18, 23)].concat();
-        assert!(after(&near).excuse(0, 1, secs(9), secs(30)));
+        assert!(after(&near).excuse((0, 1), secs(9), secs(30), KEPT_BYTES));
         let far = [cut(10, 16), cut(22, 28)].concat();
-        assert!(!after(&far).excuse(0, 1, secs(9), secs(30)));
+        assert!(!after(&far).excuse((0, 1), secs(9), secs(30), KEPT_BYTES));
     }
 
     #[test]
     fn heal_ends_a_partition() {
         let outages = after(&[(1, Fault::Partition(vec![0], vec![1, 2])), (8, Fault::Heal)]);
-        assert!(!outages.excuse(0, 1, secs(0), secs(60)));
+        assert!(!outages.excuse((0, 1), secs(0), secs(60), KEPT_BYTES));
         let outages = after(&[(1, Fault::Partition(vec![0], vec![1, 2]))]);
-        assert!(outages.excuse(2, 0, secs(0), secs(11)), "and goes on until then");
-        assert!(!outages.excuse(1, 2, secs(0), secs(11)));
+        assert!(outages.excuse((2, 0), secs(0), secs(11), KEPT_BYTES), "and goes on until then");
+        assert!(!outages.excuse((1, 2), secs(0), secs(11), KEPT_BYTES));
     }
 
     #[test]
@@ -178,11 +190,11 @@ mod tests {
         let links = |until| {
             [(5, Fault::Links(slow.clone())), (until, Fault::Links(LinkQuality::default()))]
         };
-        assert!(after(&links(35)).excuse(0, 1, secs(0), secs(40)));
-        assert!(!after(&links(34)).excuse(0, 1, secs(0), secs(40)));
+        assert!(after(&links(35)).excuse((0, 1), secs(0), secs(40), KEPT_BYTES));
+        assert!(!after(&links(34)).excuse((0, 1), secs(0), secs(40), KEPT_BYTES));
         let latency = LinkQuality::default().with_latency(secs(1));
         let outages = after(&[(0, Fault::Link { from: 0, to: 1, quality: latency })]);
-        assert!(!outages.excuse(0, 1, secs(0), secs(90)), "late is not lost");
+        assert!(!outages.excuse((0, 1), secs(0), secs(90), KEPT_BYTES), "late is not lost");
     }
 
     #[test]
@@ -193,11 +205,14 @@ mod tests {
             let cut = [(10, Fault::Cut { from, to }), (10 + secs, Fault::Mend { from, to })];
             [vec![(5, Fault::Links(lossy.clone()))], cut.into()].concat()
         };
-        assert!(after(&cut(6)).excuse(0, 1, secs(9), secs(25)));
-        assert!(!after(&cut(4)).excuse(0, 1, secs(9), secs(25)));
+        assert!(after(&cut(6)).excuse((0, 1), secs(9), secs(25), KEPT_BYTES));
+        assert!(!after(&cut(4)).excuse((0, 1), secs(9), secs(25), KEPT_BYTES));
         let mut mended = cut(6);
         mended.insert(2, (12, Fault::Links(LinkQuality::default())));
-        assert!(!after(&mended).excuse(0, 1, secs(9), secs(25)));
-        assert!(!after(&cut(6)[..1]).excuse(0, 1, secs(9), secs(25)), "not by itself");
+        assert!(!after(&mended).excuse((0, 1), secs(9), secs(25), KEPT_BYTES));
+        assert!(
+            !after(&cut(6)[..1]).excuse((0, 1), secs(9), secs(25), KEPT_BYTES),
+            "not by itself"
+        );
     }
 }

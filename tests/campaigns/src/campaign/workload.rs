@@ -208,6 +208,7 @@ async fn produce(place: Place, producer: Arc<Producer<Numbered>>, plan: Stream, 
             }
         }
         let filling = Bytes::from(vec![0; rng.random_range(0..=plan.datum_bytes)]);
+        shared.oracle().sending(place, filling.len() as u64);
         let datum = Numbered { node: place.node as u32, run: place.run, n, filling };
         // Never cancelled: whether it was sent is known.
         if producer.send(datum).await.is_err() {

@@ -106,9 +106,29 @@ impl ProducerState {
         members.any(|outlet| outlet.channel().consumer != outlet.channel().producer)
     }
 
+    /// Returns true if an absent recipient's items are kept beyond the resume window.
+    fn keeps_overdue(&self) -> bool {
+        self.config.on_lag == OnLag::Block
+            && self.undelivered.is_none()
+            && !self.config.successor_window.is_zero()
+    }
+
+    /// Keeps a disconnected subscriber's frames beyond the resume window, without holding up any sender.
+    /// Returns false if they are not kept, or have ceased to fit.
+    pub(in crate::streams::producer) fn keep_overdue(&self, cursor: CursorId) -> bool {
+        if !self.keeps_overdue() {
+            return false;
+        }
+
+        let mut state = self.state.lock();
+        let is_kept = state.sending.ring.set_overdue(cursor);
+        self.after_progress(state);
+        is_kept
+    }
+
     /// Returns true if the items of a group without members would be lost, and hold up no sender.
     pub(in crate::streams::producer) fn may_keep_group(&self, group: &UniqueId) -> bool {
-        if self.config.on_lag != OnLag::Block || self.undelivered.is_some() {
+        if !self.keeps_overdue() {
             return false;
         }
 

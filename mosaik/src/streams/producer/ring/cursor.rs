@@ -66,6 +66,8 @@ pub(super) struct RingCursor {
     skipped: u64,
     /// Its connection broke; it may come back.
     pub(super) held: bool,
+    /// True if it is held beyond its resume window. No sender waits for it any more.
+    pub(super) is_overdue: bool,
     /// True while its node does not respond, although the connection is not known to be broken.
     pub(super) silent: bool,
     /// The lag that it may have beyond its window. It shrinks as the subscriber catches up.
@@ -90,6 +92,7 @@ impl RingCursor {
             writes: SmallWrites::default(),
             skipped: 0,
             held: false,
+            is_overdue: false,
             silent: false,
             slack: RingPosition::default(),
             probation: on_probation.then_some(at.frames),

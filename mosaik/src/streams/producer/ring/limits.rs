@@ -39,7 +39,9 @@ impl FrameRing {
     /// Returns true if the producer waits for the subscriber when it lags.
     #[inline]
     pub(super) fn waits_for(&self, cursor: &RingCursor) -> bool {
-        self.config.on_lag == OnLag::Block && (cursor.probation.is_none() || !self.has_healthy)
+        self.config.on_lag == OnLag::Block
+            && !cursor.is_overdue
+            && (cursor.probation.is_none() || !self.has_healthy)
     }
 
     pub(super) fn flush_waits_for(&self, cursor: &RingCursor) -> bool {
@@ -76,7 +78,7 @@ impl FrameRing {
 
     /// The lag at which a subscriber that is not waited for skips, or is cut.
     fn soft_window(&self, cursor: &RingCursor) -> Window {
-        if self.config.on_lag == OnLag::Block && cursor.skips {
+        if self.config.on_lag == OnLag::Block && (cursor.skips || cursor.is_overdue) {
             self.largest_window()
         } else {
             self.config.window

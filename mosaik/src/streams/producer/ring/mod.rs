@@ -327,6 +327,15 @@ impl FrameRing {
         true
     }
 
+    /// Stops waiting for a held subscriber, which is cut once a new frame exceeds the largest window.
+    /// Returns false if it has no cursor.
+    pub(super) fn set_overdue(&mut self, id: CursorId) -> bool {
+        let Some(at) = self.find(id) else { return false };
+        self.cursors[at].is_overdue = true;
+        self.roll();
+        true
+    }
+
     /// Records that the subscriber's application has taken `frames` frames of the stream.
     pub(super) fn acknowledge(&mut self, id: CursorId, frames: u64) {
         if let Some(at) = self.find(id)
