@@ -61,7 +61,7 @@ pub async fn simulate(bid: Sealed<Bid>) -> bool {
 pub struct Book {
     round: u64,
     bids: OrdMap<BidId, Sealed<Bid>>,
-    #[outbox]
+    #[outbox(until_done = "board")]
     winners: Outbox<(u64, Sealed<Bid>)>,
 }
 

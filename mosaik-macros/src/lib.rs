@@ -129,7 +129,7 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `#[require_ticket(validator)]` on a command | the leader refuses callers without such a ticket |
 /// | `#[key(player)]` on a command or query, with `shards` | that parameter chooses the shard |
 /// | `#[mail(player)]` on a private method | the state's field `Mail<Self>` gets a method of this name, which has the shard of that parameter run it |
-/// | `#[outbox(keep = "64 MiB")]` on an `Outbox<T>` field | members and clients can subscribe to it; `keep` is a size, an age such as `"7d"`, or a number of items |
+/// | `#[outbox(keep = "64 MiB")]` on an `Outbox<T>` field | members and clients can subscribe to it; `keep` is a size, an age such as `"7d"`, or a number of items. It needs `keep`, `until_done = "subscriber"`, or both |
 ///
 /// Generates, beside the type, `join(&network, key)`, for states with a `Default`, and
 /// `join_with(&network, key, value)`; beside the `impl` block, `impl StateMachine`, the enums

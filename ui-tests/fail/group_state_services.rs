@@ -3,7 +3,7 @@ use mosaik::groups::Outbox;
 #[mosaik::group_state("elastic", quorum = elastic)]
 #[derive(Clone)]
 struct Elastic {
-    #[outbox]
+    #[outbox(keep = 5)]
     sold: Outbox<u8>,
 }
 

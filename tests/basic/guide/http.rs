@@ -46,7 +46,7 @@ pub struct Note {
 #[derive(Clone, Default)]
 pub struct Board {
     notes: Vec<Note>,
-    #[outbox]
+    #[outbox(keep = "64 MiB")]
     pinned: Outbox<Note>,
 }
 

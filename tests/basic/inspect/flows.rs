@@ -25,7 +25,7 @@ async fn enrich(value: u64) -> Result<Result<u64, ()>, ()> {
 #[mosaik::group_state("flows.bill", quorum = 1)]
 #[derive(Clone, Default)]
 struct Bill {
-    #[outbox]
+    #[outbox(keep = "64 MiB")]
     lines: Outbox<u64>,
 }
 

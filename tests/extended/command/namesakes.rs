@@ -13,7 +13,7 @@ use super::{assert_has, fails, observing, outcome, succeeds};
 #[derive(Clone, Default)]
 struct Piece {
     count: u64,
-    #[outbox]
+    #[outbox(keep = "64 MiB")]
     counts: Outbox<u64>,
 }
 

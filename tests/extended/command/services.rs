@@ -19,7 +19,7 @@ use super::{RunningCommand, as_json, assert_has, fails, observing, succeeds};
 #[derive(Clone, Default)]
 struct Shop {
     total: u64,
-    #[outbox]
+    #[outbox(keep = "64 MiB")]
     sales: Outbox<(String, u64)>,
 }
 

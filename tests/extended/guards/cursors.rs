@@ -12,7 +12,7 @@ use super::{builder, customers, issue, staff, within};
 #[mosaik::group_state("guards.shop", quorum = 1, require_ticket = staff(), clients = customers(), require_cursor_ticket = staff())]
 #[derive(Clone, Default)]
 struct Shop {
-    #[outbox]
+    #[outbox(keep = "64 MiB")]
     sales: Outbox<u8>,
 }
 

@@ -38,7 +38,7 @@ macro_rules! till {
             #[derive(Clone, Default)]
             pub struct Till {
                 pub total: u64,
-                #[outbox]
+                #[outbox(keep = "64 MiB")]
                 pub totals: Outbox<u64>,
                 /// An amount that only this member adds, with the next command.
                 #[serde(skip)]

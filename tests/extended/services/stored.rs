@@ -15,7 +15,7 @@ use super::{key, pass, within};
 #[mosaik::group_state("tests.stored.services", quorum = 1)]
 #[derive(Clone, Default)]
 struct Desk {
-    #[outbox]
+    #[outbox(keep = "64 MiB")]
     tickets: Outbox<String>,
     inspections: u32,
 }

@@ -135,7 +135,7 @@ async fn dropped_item_is_logged_and_alone_comes_again(nodes: [Network; 4]) {
 #[mosaik::group_state("tests.dates", quorum = 1)]
 #[derive(Clone, Default)]
 struct Dates {
-    #[outbox]
+    #[outbox(keep = "64 MiB")]
     dates: Outbox<SystemTime>,
 }
 
@@ -162,7 +162,7 @@ async fn item_that_a_member_cannot_encode_holds_up_no_other(nodes: [Network; 2])
 #[derive(Clone, Default)]
 struct Stalled {
     due: Option<DateTime<Utc>>,
-    #[outbox]
+    #[outbox(keep = "64 MiB")]
     items: Outbox<u8>,
 }
 

@@ -23,7 +23,7 @@ mod old {
     #[derive(Clone, Default)]
     pub struct Till {
         pub total: u64,
-        #[outbox]
+        #[outbox(keep = "64 MiB")]
         pub sales: Outbox<Sale>,
     }
 
@@ -54,10 +54,10 @@ mod new {
     #[mosaik::group_state("tests.services.till", quorum = 3)]
     #[derive(Clone, Default)]
     pub struct Till {
-        #[outbox]
+        #[outbox(keep = "64 MiB")]
         pub notes: Outbox<String>,
         pub total: u64,
-        #[outbox]
+        #[outbox(keep = "64 MiB")]
         pub sales: Outbox<Sale>,
     }
 

@@ -130,6 +130,16 @@ pub(crate) fn limits(
         }
     };
 
+    if tokens.is_empty() {
+        errors.at(
+            attr,
+            format!(
+                "say how long its items stay: `#[{attribute}({UNTIL_DONE})]` keeps them for that subscriber, \
+                 and `#[{attribute}({KEEP})]` drops the oldest, read or not"
+            ),
+        );
+    }
+
     let spec = Spec { attribute, intent: false, keys: KEYS };
     let options = Options::read(tokens, &spec, errors);
     let mut limits = Vec::from_iter(options.exprs("keep").filter_map(|expr| limit(expr, errors)));
@@ -162,5 +172,23 @@ pub(crate) fn limit(expr: &Expr, errors: &mut Errors) -> Option<TokenStream> {
             );
             None
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn attribute_must_say_how_long_items_stay() {
+        let count_errors = |attr: Attribute| {
+            let mut errors = Errors::default();
+            limits(&attr, "outbox", &mut errors);
+            errors.count()
+        };
+        assert_eq!(count_errors(parse_quote!(#[outbox])), 1);
+        assert_eq!(count_errors(parse_quote!(#[outbox()])), 1);
+        assert_eq!(count_errors(parse_quote!(#[outbox(keep = 5)])), 0);
+        assert_eq!(count_errors(parse_quote!(#[outbox(until_done = "mailer")])), 0);
     }
 }

@@ -171,7 +171,7 @@ macro_rules! shop {
             #[derive(Clone, Default)]
             pub struct Shop {
                 sales: Vec<Sale>,
-                #[outbox]
+                #[outbox(keep = "64 MiB")]
                 invoices: Outbox<Invoice>,
                 is_corrupt: bool,
                 #[serde(skip)]
