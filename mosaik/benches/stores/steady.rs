@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use mosaik::{
     Bytes,
     collections::{CollectionConfig, Map, Topic},
-    groups::Quorum,
+    groups::{Keep, Quorum},
 };
 
 use crate::{
@@ -30,7 +30,8 @@ pub async fn run() -> String {
     let nodes = nodes_in(1, Some(folder.path())).await;
     let config = || CollectionConfig::default().with_quorum(Quorum::Strict(1));
     let map = Map::<u64, Bytes>::new_with_config(&nodes[0], "map", config());
-    let topic = Topic::<Bytes>::new_with_config(&nodes[0], "topic", config());
+    let topic =
+        Topic::<Bytes>::new_with_config(&nodes[0], "topic", config().keep(Keep::Bytes(64 << 20)));
     tokio::join!(map.when().online(), topic.when().online());
     let value = Bytes::from(vec![7; VALUE_BYTES]);
     let (mut resident, mut slowest) = (0, Duration::ZERO);

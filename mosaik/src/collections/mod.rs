@@ -111,7 +111,7 @@ pub use self::{
 };
 pub use crate::id::UniqueId as StoreId;
 
-/// Writes as values and as futures, and positions that outlast a restore.
+/// Writes as values and as futures, the cause of `Full`, and positions that outlast a restore.
 pub mod writes {
     pub use super::{
         handles::{client::Writes, extend::Extending},
@@ -130,7 +130,7 @@ pub mod writes {
             bookmark::{Bookmark, BookmarkError},
             writing::Writing,
         },
-        types::command::Command,
+        types::{command::Command, error::FullCause},
     };
 }
 

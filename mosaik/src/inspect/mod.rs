@@ -62,7 +62,7 @@ pub use crate::{
             ClientReport, MemberHealthReport, MemberReport, OperationReport, ServiceDelay,
             ServicesReport,
         },
-        member::content::FieldReport,
+        member::{content::FieldReport, full::BlockingCursor},
         services::outbox::{CursorChange, CursorReport, OutboxReport},
     },
     schema::{

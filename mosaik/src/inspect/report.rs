@@ -153,6 +153,8 @@ pub(super) struct ReportExtension {
     unopened: BTreeMap<GroupId, Option<String>>,
     #[serde(deserialize_with = "schema::or_default")]
     lacks_storage_key: bool,
+    #[serde(deserialize_with = "schema::or_default")]
+    blocking_cursors: BTreeMap<GroupId, Vec<super::BlockingCursor>>,
 }
 
 /// Reads the values of a producer of the previous release, which sends them only as text.
@@ -223,10 +225,15 @@ impl ReportExtension {
         let delays = |member: &MemberReport| {
             Some((member.declaration.id, member.services.as_ref()?.delays.clone()?))
         };
+        let blocking_cursors = |member: &MemberReport| {
+            let cursors = &member.services.as_ref()?.blocking_cursors;
+            (!cursors.is_empty()).then(|| (member.declaration.id, cursors.clone()))
+        };
 
         Self {
             node: report.health.clone(),
             delays: report.members.iter().filter_map(delays).collect(),
+            blocking_cursors: report.members.iter().filter_map(blocking_cursors).collect(),
             departed: report.departed.clone(),
             client_outages: report.client_outages.clone(),
             unopened: report.unopened.clone(),
@@ -273,10 +280,12 @@ impl ReportExtension {
         for member in &mut report.members {
             member.upgrade = self.upgrades.remove(&member.declaration.id);
             let delays = self.delays.remove(&member.declaration.id);
+            let blocking_cursors =
+                self.blocking_cursors.remove(&member.declaration.id).unwrap_or_default();
             member.services = self
                 .services
                 .remove(&member.declaration.id)
-                .map(|services| ServicesReport { delays, ..services });
+                .map(|services| ServicesReport { delays, blocking_cursors, ..services });
             member.results = self.results.remove(&member.declaration.id);
             member.state = self.states.remove(&member.declaration.id);
             member.time = self.times.remove(&member.declaration.id);
@@ -383,9 +392,10 @@ impl NodeReport {
             .clone()
             .flat_map(|report| &report.outboxes)
             .map(|outbox| 1 + outbox.lags.len());
+        let cursors = services.clone().map(|report| report.blocking_cursors.len());
         let timers =
             services.map(|report| report.timers.len() + report.delays.as_ref().map_or(0, Vec::len));
-        let names: usize = lags.chain(timers).sum();
+        let names: usize = lags.chain(cursors).chain(timers).sum();
 
         names * size_of::<OutboxReport>()
             + schema::encode(&(self, ReportExtension::of(self))).map_or(0, |bytes| 2 * bytes.len())

@@ -86,7 +86,7 @@ fn of_write<T>(error: &collections::Error<T>) -> Class {
         TooLarge { .. } => TOO_LARGE,
         OutOfRange(_) | Mismatch(_) => CONFLICT,
         Encoding(..) | Refused(_) => DEFECT,
-        Full(_) => FULL,
+        Full(..) => FULL,
         Request(_, refusal) => of_refusal(*refusal),
         Once(_, error) => of_key(*error),
     }
@@ -101,7 +101,7 @@ fn of_transaction(error: &TxError) -> Class {
         TooLarge { .. } => TOO_LARGE,
         Aborted(_) => CONFLICT,
         Encoding(_) | Refused => DEFECT,
-        Full => FULL,
+        Full(_) => FULL,
         Request(refusal) => of_refusal(*refusal),
     }
 }

@@ -168,7 +168,7 @@ async fn size_is_listed_and_a_right_time_is_not_reset() {
             &format!("node {} holds the most", node.local().id().fmt_short()),
         ],
     );
-    fails(run("put notes").arg("a".repeat(300)), "has reached its `state_limit`").await;
+    fails(run("put notes").arg("a".repeat(300)), "raise `state_limit`").await;
     fails(&mut run("groups reset-time notes --yes"), "is not ahead").await;
 
     fails(&mut run("groups raise-tokens notes 30000000000000000 --yes"), "check its digits").await;
@@ -233,4 +233,26 @@ async fn status_names_a_subscriber_that_has_lost_items() {
         text.contains(r#"trimmed 2 items that the subscriber "mailer" has not done"#),
         "{text}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_names_the_cursor_of_a_full_topic_which_can_be_moved() {
+    let name = unique_name();
+    let node = lone(&name).build().await.unwrap();
+    let config = CollectionConfig::default().with_quorum(Quorum::Strict(1));
+    let topic = Topic::<mosaik::Bytes>::new_with_config(&node, "sales", config);
+    within(secs(30), "the topic", topic.when().online()).await;
+    let item = mosaik::Bytes::from(vec![7; 1 << 20]);
+    topic.push(item.clone()).await.unwrap();
+    drop(within(secs(30), "an item", topic.subscribe("mailer").next()).await);
+    for _ in 1..64 {
+        topic.push(item.clone()).await.unwrap();
+    }
+
+    let status = observing(&name, &node, "status").output().await.unwrap();
+    let text = String::from_utf8_lossy(&status.stdout);
+    assert!(text.contains(r#"refuses pushes, since the cursor "mailer" is 64 MiB"#), "{text}");
+
+    succeeds(&mut observing(&name, &node, "cursors sales mailer --move-to end --yes")).await;
+    topic.push(item).await.unwrap();
 }

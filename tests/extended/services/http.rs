@@ -59,7 +59,7 @@ async fn errors_of_collections_and_calls_hide_their_text() {
     let secret = "on purpose";
     assert_eq!(status(Error::Outdated((), secret.into())).await, 503);
     assert_eq!(status(Error::Timeout(secret)).await, 504);
-    assert_eq!(status(Error::Full(secret)).await, 507);
+    assert_eq!(status(Error::Full(secret, Default::default())).await, 507);
     assert_eq!(status(TxError::Aborted(secret.into())).await, 409);
     assert_eq!(status(TxError::TooLarge { size: 2, limit: 1 }).await, 413);
     assert_eq!(status(CallError::Application(secret)).await, 502);

@@ -562,9 +562,9 @@ async fn full_map_refuses_growth_and_allows_all_else(mut nodes: [Network; 4]) {
         maps[0].insert(key, value(1000)).await.unwrap();
     }
     for map in &maps {
-        assert!(matches!(map.insert(10, value(1000)).await, Err(Error::Full(_))));
+        assert!(matches!(map.insert(10, value(1000)).await, Err(Error::Full(..))));
     }
-    assert!(matches!(client.insert(0, value(2000)).await, Err(Error::Full(_))));
+    assert!(matches!(client.insert(0, value(2000)).await, Err(Error::Full(..))));
     client.insert(0, value(1000)).await.unwrap();
     maps[1].backup(&mut Vec::new()).await.unwrap();
     maps[1].remove(&1).await.unwrap();
@@ -586,14 +586,14 @@ async fn full_topic_repeats_the_response_to_a_key_and_full_queue_hands_out_jobs(
     let first = topics[0].once("first").push(value(10_000)).await.unwrap();
     assert_eq!(topics[1].once("first").push(value(10_000)).await, Ok(first));
     assert!(matches!(topics[1].once("first").push(value(9000)).await, Err(Error::Once(..))));
-    assert!(matches!(topics[1].once("second").push(value(9000)).await, Err(Error::Full(_))));
+    assert!(matches!(topics[1].once("second").push(value(9000)).await, Err(Error::Full(..))));
     topics[1].once("second").push(value(1)).await.unwrap();
 
     let queues =
         open(&nodes, |node| WorkQueue::new_with_config(node, "full", limited()), WorkQueue::when)
             .await;
     queues[0].push(value(10_485)).await.unwrap();
-    assert!(matches!(queues[0].push(value(1)).await, Err(Error::Full(_))));
+    assert!(matches!(queues[0].push(value(1)).await, Err(Error::Full(..))));
     within(queues[1].take()).await.unwrap().done().await.unwrap();
     queues[0].push(value(10_485)).await.unwrap();
 }

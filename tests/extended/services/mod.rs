@@ -8,6 +8,7 @@ mod detours;
 mod events;
 mod http;
 mod keys;
+mod lagging;
 mod large;
 mod locks;
 mod once;

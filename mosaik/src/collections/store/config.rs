@@ -196,7 +196,10 @@ impl CollectionConfig {
     }
 
     /// Adds a limit on the items that a [`Topic`](crate::collections::Topic) keeps. The leader's limits apply.
-    /// Default: 64 MiB.
+    /// A size, number or age drops items even if they are unread.
+    ///
+    /// Default: none. The topic then keeps the last 48 MiB, and all that a stored cursor has yet to pass or
+    /// its subscriber could not decode. It is [full](crate::collections::Error::Full) while that is 64 MiB.
     pub fn keep(mut self, limit: Keep) -> Self {
         self.keep.push(("", limit));
         self

@@ -17,9 +17,12 @@ use super::{
 use crate::{
     collections::types::wire::{CommandReader, put_bytes, put_number},
     groups::{
-        ChangeCursor, CollectionContent, EncodedField, FieldReport, GroupCaller, Index,
+        ChangeCursor, CollectionContent, EncodedField, FieldReport, GroupCaller, Index, Keep,
         MemberState, RowFilter,
-        member::content::{GrowthCheck, RowCommand, RowWrite},
+        member::{
+            content::{GrowthCheck, RowCommand, RowWrite},
+            full::{BlockingCursor, FullCause},
+        },
     },
     id::GroupId,
     schema::{declaration::Declarations, evolution::Fidelity, sealed},
@@ -31,7 +34,19 @@ const LARGE_ENTRY: usize = 1024 * 1024;
 /// The published state of a store, with the names and kinds of its fields.
 pub(super) struct StoreRows {
     pub(super) fields: Vec<FieldSpec>,
+    /// The limits of its topics, each with the name of its field.
+    pub(super) keep: Vec<(&'static str, Keep)>,
     pub(super) published: Arc<PublishedStore>,
+}
+
+impl StoreRows {
+    /// Returns the number of each full topic, with the name of its slowest cursor.
+    fn full_topics<'a>(&self, root: &'a Root) -> impl Iterator<Item = (usize, &'a str)> {
+        let fields = self.fields.iter().zip(&root.fields).enumerate();
+        fields
+            .filter(|(_, (field, _))| self.keep.iter().all(|(name, _)| *name != field.name))
+            .filter_map(|(number, (_, state))| Some((number, state.lagging_cursor()?)))
+    }
 }
 
 /// Converts a stored value of a field to the reader's type; `None` if it is of that type already.
@@ -141,12 +156,22 @@ impl CollectionContent for StoreRows {
         stored_size(&self.published.load().fields)
     }
 
+    fn full_cause(&self) -> FullCause {
+        let root = self.published.load();
+        let cursors = self.full_topics(&root).map(|(number, name)| BlockingCursor {
+            field: self.fields[number].name.into(),
+            name: name.into(),
+        });
+        FullCause { cursors: cursors.collect() }
+    }
+
     fn growth_check(&self, core: &GroupCaller, time_us: u64) -> GrowthCheck {
         let root = self.published.root();
         let mut trial = GrowthTrial {
             fields: root.fields.clone(),
             at: CommandOrigin { index: root.version().0, time_us, caller: core.local() },
             limit: core.config().consensus().state_limit,
+            full_topics: self.full_topics(&root).map(|(number, _)| number).collect(),
         };
         Box::new(move |command| trial.admit(command))
     }

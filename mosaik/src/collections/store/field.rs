@@ -54,6 +54,7 @@ pub(super) trait FieldState: Send + Sync {
     fn expiries(&self) -> Option<&ExpiryIndex>;
     fn jobs(&self) -> Option<WorkCounts>;
     fn leases(&self) -> Vec<u64>;
+    fn lagging_cursor(&self) -> Option<&str>;
     /// Returns a copy to try commands on. Its changes reach no listener.
     fn trial(&self) -> Box<dyn WorkingField>;
 
@@ -125,6 +126,10 @@ impl<K: CollectionKind> FieldState for TypedFieldState<K> {
 
     fn leases(&self) -> Vec<u64> {
         K::leases(&self.0)
+    }
+
+    fn lagging_cursor(&self) -> Option<&str> {
+        K::lagging_cursor(&self.0)
     }
 
     fn trial(&self) -> Box<dyn WorkingField> {

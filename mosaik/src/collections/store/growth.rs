@@ -1,4 +1,5 @@
-//! At a leader: tries writes on a copy of the state, to refuse those that take it beyond its limit.
+//! At a leader: tries writes on a copy of the state, to refuse those that take it beyond its limit, or
+//! push to a full topic.
 
 use std::sync::Arc;
 
@@ -23,6 +24,8 @@ pub(super) struct GrowthTrial {
     pub(super) fields: FieldStates,
     pub(super) at: CommandOrigin,
     pub(super) limit: u64,
+    /// The numbers of the fields that take no more items.
+    pub(super) full_topics: Vec<usize>,
 }
 
 impl GrowthTrial {
@@ -30,7 +33,10 @@ impl GrowthTrial {
         // The command is an expiry, or all members will refuse it.
         let Ok(after) = self.apply(CommandReader(command)) else { return true };
 
-        let fits = stored_size(&after) <= self.limit.max(stored_size(&self.fields));
+        let has_grown =
+            |field: &usize| after[*field].entry_count() > self.fields[*field].entry_count();
+        let fits = stored_size(&after) <= self.limit.max(stored_size(&self.fields))
+            && !self.full_topics.iter().any(has_grown);
         if fits {
             self.fields = after;
         }

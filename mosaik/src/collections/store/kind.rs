@@ -176,6 +176,11 @@ pub trait CollectionKind: Sized + 'static {
         Vec::new()
     }
 
+    /// Returns a topic's slowest cursor, if that is so far behind that a topic without `keep` is full.
+    fn lagging_cursor(_: &Self::State) -> Option<&str> {
+        None
+    }
+
     /// Returns the index of expiring entries, if the kind has one.
     fn expiries(_: &Self::State) -> Option<&ExpiryIndex> {
         None

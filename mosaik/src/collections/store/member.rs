@@ -56,6 +56,7 @@ pub(crate) struct Store {
     pub(super) names: Box<[&'static str]>,
     /// The time for which this node may be silent before the group drops what it holds.
     pub(super) member_timeout: Duration,
+    pub(super) has_topic: bool,
     /// The limits of its topics, each with the name of its field.
     pub(super) keep: Vec<(&'static str, Keep)>,
     /// This node's start time, by which other members distinguish its restarts.

@@ -8,7 +8,7 @@
 //! - the state: `refusal`, `change_buffer`, `field`, `root`, `spec`;
 //! - the state machine: `wire`, `replay`, `transaction`, `stored_format`, `machine`, `migration`;
 //! - the users of the published state: `content`, `meter`, `expiry_task`;
-//! - the handles' side: `member`, `open`, `conflict`, `pending`, `port`, `execute`, `tx`,
+//! - the handles' side: `member`, `open`, `conflict`, `pending`, `full`, `port`, `execute`, `tx`,
 //!   `transacting`, `presence`, `bookmark`.
 //!
 //! `format`, `encoding`, `translator`, `values` and `field_formats` let members with different versions of the
@@ -29,6 +29,7 @@ mod expiry_task;
 mod field;
 mod field_formats;
 pub(crate) mod format;
+mod full;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(super) mod fuzzing;
 mod growth;

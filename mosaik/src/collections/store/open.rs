@@ -297,8 +297,14 @@ impl Store {
         core.counts().services.add(move |_, sample| Metered::sample(&meter, sample));
         core.set_collection(Arc::new(StoreRows {
             fields: spec.fields.to_vec(),
+            keep: options.keep.clone(),
             published: published.clone(),
         }));
+        if let Some(access) = &clients
+            && store.has_topic
+        {
+            super::full::serve(&core, access);
+        }
 
         for (number, FieldSpec { name, kind }) in (0..).zip(spec.fields) {
             let Some(access) = &clients else { break };
@@ -335,6 +341,7 @@ impl Store {
             fields,
             names: spec.fields.iter().map(|field| field.name).collect(),
             member_timeout: options.member_timeout,
+            has_topic: spec.topics().next().is_some(),
             keep: options.keep.clone(),
             life,
             next_assignment,

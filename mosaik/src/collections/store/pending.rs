@@ -10,7 +10,7 @@ use crate::{
     collections::types::{error::Error, version::Version},
     groups::{
         CallAbort, CallOutcome, EncodedCall, GroupCaller, Index, InvalidCall, Kind,
-        MAX_COMMAND_BYTES, Reply,
+        MAX_COMMAND_BYTES, Reply, member::full::FullCause,
     },
     schema::EncodeError,
 };
@@ -113,7 +113,7 @@ pub(super) fn error_of<T>(core: &GroupCaller, outcome: CallOutcome, value: T) ->
         CallOutcome::NotYet(needs) => Error::NotYet(value, core.formats().not_yet(needs)),
         CallOutcome::Outdated(reason) => Error::Outdated(value, reason.into()),
         CallOutcome::KeyRefused { error, .. } => Error::Once(value, error),
-        CallOutcome::Full { .. } => Error::Full(value),
+        CallOutcome::Full { .. } => Error::Full(value, FullCause::default()),
         CallOutcome::Refused { refusal, .. } => Error::Request(value, refusal),
         CallOutcome::Rejected { .. } | CallOutcome::Panicked { .. } => Error::Refused(value),
         CallOutcome::Applied { index, .. }

@@ -331,6 +331,8 @@ enum WriteProgress {
     },
     /// The write can be awaited again.
     Timeout(WriteCall),
+    /// The leader has refused it, for a cause that is still to be looked up.
+    Full(Arc<Store>),
     Failed(Error<()>),
 }
 
@@ -350,6 +352,10 @@ impl WriteCall {
                 WriteProgress::Timeout(rest) => {
                     let timeout = Error::Timeout(value.clone());
                     (Err(timeout), Some(rest.into_writing(kind, value, finish)))
+                }
+                WriteProgress::Full(store) => {
+                    let cause = store.full_cause().await;
+                    (Err(Error::Full(value, cause)), None)
                 }
                 WriteProgress::Failed(error) => (Err(with_value(error, value)), None),
             }
@@ -383,6 +389,7 @@ impl WriteProgress {
                 let call = PendingCall::new(store.core.clone(), id);
                 Self::Timeout(WriteCall::Late { store, call })
             }
+            Ok((_, CallOutcome::Full { .. })) => Self::Full(store),
             Ok((_, outcome)) => Self::Failed(error_of(&store.core, outcome, ())),
             Err(CallAbort::QueueFull) => Self::Failed(Error::Offline(())),
             Err(CallAbort::Ended) => Self::Failed(Error::ended(&store.core)),

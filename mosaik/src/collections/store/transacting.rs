@@ -16,7 +16,11 @@ use super::{
     transaction::{self, DIGEST, DONE, RecordedStep},
     tx::{Abort, Trial, TxCore, TxError},
 };
-use crate::{groups::Reply, system::panics::confidentially};
+use crate::{
+    collections::types::error::Error,
+    groups::{Reply, member::full::FullCause},
+    system::panics::confidentially,
+};
 
 /// A transaction of a replicated struct: a future of what its closure returns.
 ///
@@ -177,6 +181,9 @@ impl TxAttempts {
             }
             Err(StoreCallError::Pending(call)) => AttemptOutcome::Late(call),
             Err(StoreCallError::Unknown(_)) => AttemptOutcome::Failed(TxError::Lost),
+            Err(StoreCallError::Failed(Error::Full(..))) => {
+                AttemptOutcome::Failed(TxError::Full(FullCause::of(self.store.member())))
+            }
             Err(StoreCallError::Failed(error)) => AttemptOutcome::Failed(error.into()),
         })
     }

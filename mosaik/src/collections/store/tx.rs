@@ -88,12 +88,9 @@ pub enum TxError {
     /// The leader has refused the request that carried the transaction. Nothing was changed.
     #[error("the leader refuses the request: {0}")]
     Request(crate::groups::RequestRefusal),
-    /// The transaction would take the struct beyond its
-    /// [`state_limit`](crate::groups::ConsensusConfig::state_limit). Nothing has changed.
-    #[error(
-        "the replicated struct is full; nothing was changed. Remove entries, or raise `state_limit`"
-    )]
-    Full,
+    /// Like [`Error::Full`](crate::collections::Error::Full). Nothing has changed.
+    #[error("the replicated struct is full, and nothing was changed: {0}")]
+    Full(crate::groups::member::full::FullCause),
     /// The transaction needs a field or a variant to which the struct has not
     /// [switched](crate::guide::upgrading) yet. Nothing has changed.
     #[error("{0}")]
@@ -123,7 +120,7 @@ impl From<WriteError<()>> for TxError {
             WriteError::Lost(()) => Self::Lost,
             WriteError::Conflict(_) => Self::Conflict,
             WriteError::NotYet((), not_yet) => Self::NotYet(not_yet),
-            WriteError::Full(()) => Self::Full,
+            WriteError::Full((), cause) => Self::Full(cause),
             WriteError::Request((), refusal) => Self::Request(refusal),
             WriteError::NetworkDown => Self::NetworkDown,
             WriteError::Failed(failure) => Self::Failed(failure),

@@ -5,6 +5,7 @@ use std::fmt;
 use thiserror::Error;
 
 use super::version::Version;
+pub use crate::groups::member::full::FullCause;
 use crate::{
     functions::ErrorText,
     groups::{GroupCaller, GroupFailure, NotYet, OnceError, RequestRefusal},
@@ -57,10 +58,11 @@ pub enum Error<T> {
     /// A member has refused the request that carried the write or the read. Nothing was written.
     #[error("a member refuses the request: {1}")]
     Request(T, RequestRefusal),
-    /// The write would take the collection beyond its [`state_limit`](crate::groups::ConsensusConfig::state_limit).
-    /// Nothing was written. Removals still work.
-    #[error("the collection is full; nothing was written. Remove entries, or raise `state_limit`")]
-    Full(T),
+    /// The write would take the collection beyond its [`state_limit`](crate::groups::ConsensusConfig::state_limit),
+    /// or pushes to a [topic](crate::guide::services#topics) in which a cursor is too far behind. Nothing was
+    /// written. Removals still work.
+    #[error("the collection is full, and nothing was written: {1}")]
+    Full(T, FullCause),
     /// The write needs a field or a variant to which the collection has not
     /// [switched](crate::guide::upgrading) yet. Nothing was written.
     #[error("{1}")]
@@ -103,7 +105,7 @@ impl<T> fmt::Debug for Error<T> {
             Self::Lagging(version) => write!(f, "Lagging({version})"),
             Self::Mismatch(_) => f.write_str("Mismatch"),
             Self::Lost(_) => f.write_str("Lost"),
-            Self::Full(_) => f.write_str("Full"),
+            Self::Full(_, cause) => write!(f, "Full({cause})"),
             Self::Refused(_) => f.write_str("Refused"),
             Self::Request(_, refusal) => write!(f, "Request({refusal:?})"),
             Self::NotYet(_, not_yet) => write!(f, "NotYet({not_yet})"),
@@ -135,7 +137,7 @@ impl<T> Error<T> {
             Self::Lagging(version) => Error::Lagging(version),
             Self::Mismatch(value) => Error::Mismatch(map(value)),
             Self::Lost(value) => Error::Lost(map(value)),
-            Self::Full(value) => Error::Full(map(value)),
+            Self::Full(value, cause) => Error::Full(map(value), cause),
             Self::Refused(value) => Error::Refused(map(value)),
             Self::Request(value, refusal) => Error::Request(map(value), refusal),
             Self::NotYet(value, not_yet) => Error::NotYet(map(value), not_yet),

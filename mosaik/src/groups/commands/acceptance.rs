@@ -176,15 +176,22 @@ impl CommandChecker<'_> {
     }
 }
 
-/// Returns `None` unless the run may take a collection beyond its limit.
+/// Returns `None` unless the run may take a collection beyond its limit, or one of its topics is full.
 fn growth_check(core: &MemberState, time_us: u64, run: &EncodedRun) -> Option<GrowthCheck> {
     let content = core.collection()?;
     let bytes = content.bytes();
     core.monitors().size.set_bytes(core.config(), bytes);
 
+    let cause = content.full_cause();
+    let has_full_topic = !cause.cursors.is_empty();
+    if has_full_topic && core.health().should_log_rejection("full") {
+        let config = core.config();
+        tracing::warn!(group = %config.id.fmt_short(), "{} refuses pushes: {cause}", config.title.name);
+    }
+
     let is_near =
         bytes + run.bytes().len() as u64 * MAX_GROWTH > core.config().consensus().state_limit;
-    is_near.then(|| content.growth_check(core, time_us))
+    (is_near || has_full_topic).then(|| content.growth_check(core, time_us))
 }
 
 /// Returns the first bytes of the commands that are refused to the caller of this run.

@@ -11,6 +11,7 @@ use crate::{
         TimeReport, UpgradeStatus,
         member::{
             content::{CollectionContent, FieldReport},
+            full::{BlockingCursor, FullCause},
             meter::state_report,
             state::{MemberState, Operation},
             upkeep::ScrubProgress,
@@ -121,6 +122,9 @@ pub struct ServicesReport {
     /// The timers, and the last subscriber of each outbox, that are a minute or more behind; `None` if none is.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub delays: Option<Vec<ServiceDelay>>,
+    /// One cursor for each topic that refuses pushes.
+    #[serde(default, with = "crate::schema::declaration::text_only")]
+    pub blocking_cursors: Vec<BlockingCursor>,
 }
 
 /// A timer or a named subscriber whose work is overdue.
@@ -294,6 +298,7 @@ fn services(core: &MemberState, leads: bool) -> ServicesReport {
         DateTime::from_timestamp_micros(i64::try_from(due_us.saturating_sub(ahead_us)).ok()?)
     };
     ServicesReport {
+        blocking_cursors: FullCause::of(core).cursors,
         delays: (!delays.is_empty()).then_some(delays),
         client_requests: core.counts().client_requests(),
         keys: core.monitors().keys.usage().count as u64,

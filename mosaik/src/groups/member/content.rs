@@ -4,6 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use super::full::FullCause;
 use crate::{
     groups::{GroupCaller, Index, MemberState},
     id::GroupId,
@@ -108,7 +109,8 @@ pub struct RowCommand {
 /// Returns the changes since its last call up to a version, or `None` if some of them are no longer known.
 pub(crate) type ChangeCursor = Box<dyn FnMut(Index) -> Option<Vec<EncodedChange>> + Send>;
 
-/// Returns false for a command that would take a collection beyond its limit, after those that have passed.
+/// Returns false for a command that would take a collection beyond its limit, after those that have passed,
+/// or that pushes to a full topic.
 pub(crate) type GrowthCheck = Box<dyn FnMut(&[u8]) -> bool>;
 
 /// A member's copy of a collection.
@@ -135,6 +137,9 @@ pub(crate) trait CollectionContent: Send + Sync {
 
     /// Returns about the encoded size of the state, in constant time.
     fn bytes(&self) -> u64;
+
+    /// Returns the cursors for which its topics take no more items.
+    fn full_cause(&self) -> FullCause;
 
     fn growth_check(&self, core: &GroupCaller, time_us: u64) -> GrowthCheck;
 

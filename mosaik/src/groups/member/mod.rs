@@ -6,6 +6,7 @@ pub(crate) mod committed;
 pub(crate) mod condition;
 pub(crate) mod content;
 pub(crate) mod founding;
+pub(crate) mod full;
 pub(crate) mod membership;
 pub(crate) mod meter;
 pub(crate) mod monitors;

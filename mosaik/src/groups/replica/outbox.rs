@@ -196,6 +196,18 @@ impl<T: Clone> Outbox<T> {
         skipped.map_or(passed, |count| passed.min(count.saturating_sub(1)))
     }
 
+    /// Returns the subscriber with the lowest [`Self::count_done`], and that count.
+    pub(crate) fn slowest(&self) -> Option<(usize, &str)> {
+        let cursors = self.subscribers.iter().filter(|(name, _)| SkipMark::parse(name).is_none());
+        if self.skip_marks().next().is_some() {
+            return cursors.map(|(name, _)| (self.count_done(name), &name[..])).min();
+        }
+
+        // A leader checks this before each write, so it searches the items only once.
+        let (name, cursor) = cursors.min_by_key(|(_, cursor)| cursor.done)?;
+        Some((self.count_until(cursor.done), name))
+    }
+
     /// Converts the items, and keeps their offsets and the subscribers' cursors. A migration must use it:
     /// a new outbox would begin again.
     ///

@@ -19,9 +19,8 @@ use crate::{
             scrub, time_reset,
             upkeep::{self, UpkeepRequest},
         },
-        member::content::RowWrite,
+        member::{content::RowWrite, full::FullCause},
         services::outbox::Outboxes,
-        types::skip::CommandRefusal,
     },
     id::PeerId,
     inspect::{
@@ -263,7 +262,10 @@ async fn write(member: Arc<MemberState>, upload: DuplexStream) -> Result<Feed, I
             let cause = cause.unwrap_or_default();
             Err(failed(format!("the collection is offline; nothing was written{cause}")))
         }
-        CallOutcome::Full { .. } => Err(failed(CommandRefusal::Full.message())),
+        CallOutcome::Full { .. } => {
+            let cause = FullCause::of(&member);
+            Err(failed(format!("the collection is full, and nothing was written: {cause}")))
+        }
         CallOutcome::Rejected { .. } | CallOutcome::Panicked { .. } => {
             Err(failed("the members refused it; nothing was written. The leader's log says why"))
         }

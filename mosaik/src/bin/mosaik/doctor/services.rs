@@ -21,6 +21,12 @@ pub fn check(groups: &[GroupOverview]) -> Vec<Finding> {
             }
         }
 
+        for cursor in group.services.iter().flat_map(|services| &services.blocking_cursors) {
+            let text = format!("{name} refuses pushes, since {cursor}");
+            let advice = "run its subscriber, or move or remove it with `mosaik cursors`";
+            findings.push(Finding::problem(CHECK, text, advice));
+        }
+
         for delay in group.services.iter().flat_map(|services| &services.delays).flatten() {
             let (kind, advice) = match delay.is_timer {
                 true => ("timer", "the leader's log says if it panics, or leaves its deadline due"),

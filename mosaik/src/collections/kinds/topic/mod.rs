@@ -28,8 +28,8 @@ pub use self::state::{TopicChange, TopicKind, TopicState};
 /// Items in one order, which subscribers read from an offset or from the cursor of their name: a stream
 /// that outlasts its producers and consumers. See the [guide](crate::guide::services#topics).
 ///
-/// It needs a strict quorum, by default of three writers, and keeps its items within
-/// [limits](crate::collections::CollectionConfig::keep).
+/// It needs a strict quorum, by default of three writers. Unless it has
+/// [limits](crate::collections::CollectionConfig::keep), it keeps every item that a stored cursor has yet to pass.
 ///
 /// ```
 /// use mosaik::{Network, collections::{CollectionConfig, Topic}, futures::StreamExt, groups::Quorum};
@@ -61,7 +61,8 @@ impl<T: Value> Topic<T, true> {
     /// Appends an item, and returns its offset.
     ///
     /// # Errors
-    /// See [`Error`](crate::collections::Error).
+    /// See [`Error`](crate::collections::Error). A topic without limits is [`Full`](crate::collections::Error::Full)
+    /// while a cursor is 64 MiB behind.
     pub fn push(&self, item: T) -> Writing<Offset, T> {
         let command = self.port.command(&TopicCommand::Push(&item));
         self.port.request(item, command).map(|(_, offset)| offset)

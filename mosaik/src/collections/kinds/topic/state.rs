@@ -21,7 +21,7 @@ use crate::{
     },
     groups::{
         MemberState, Offset, Outbox,
-        member::content::RowCommand,
+        member::{content::RowCommand, full::MAX_CURSOR_LAG},
         replica::outbox::command::OutboxAddress,
         services::outbox::{OutboxItem, OutboxSource},
     },
@@ -41,10 +41,13 @@ pub struct TopicState<T: Value> {
     outbox: Outbox<TopicItem<T>>,
     /// The total encoded length of the items, with their times.
     bytes: usize,
+    /// Like `bytes`, with the trimmed items, since this copy was created or decoded.
+    pushed_bytes: u64,
 }
 
+/// An element, and the state's `pushed_bytes` before it. Only differences of those are the same on all members.
 #[derive(Clone, Debug)]
-pub struct TopicItem<T>(Arc<Element<T>>);
+pub struct TopicItem<T>(Arc<Element<T>>, u64);
 
 impl<T> TopicItem<T> {
     fn stored_len(&self, offset: Offset) -> usize {
@@ -154,8 +157,8 @@ impl<T: Value> CollectionKind for TopicKind<T> {
         let encoded = match input.byte()? {
             op::PUSH => {
                 for element in input.take_all(|input| Element::take(input.bytes()?))? {
-                    let item = TopicItem(element);
-                    let offset = state.push(at.time_us, item.clone());
+                    let item = TopicItem(element.clone(), state.pushed_bytes);
+                    let offset = state.push(at.time_us, element);
                     events(TopicChange::Pushed { offset, item });
                 }
                 schema::encode_into(&state.outbox.end(), response)
@@ -210,11 +213,11 @@ impl<T: Value> CollectionKind for TopicKind<T> {
         let head = input.take(|input| input.bytes().map(schema::decode::<Outbox<u8>>));
         let head = head.map_err(refused)??;
 
-        let mut state = TopicState { outbox: head.without_items(), bytes: 0 };
+        let mut state = TopicState { outbox: head.without_items(), ..TopicState::default() };
         while !input.is_empty() {
             let item = input.take(|input| Ok((input.number()?, Element::decode(input.bytes()?)?)));
             let (time_us, element) = item.map_err(refused)?;
-            state.push(time_us, TopicItem(element));
+            state.push(time_us, element);
         }
         Ok(state)
     }
@@ -224,6 +227,17 @@ impl<T: Value> CollectionKind for TopicKind<T> {
             TopicChange::Pushed { item, .. } => item.0.bytes(),
             TopicChange::Trimmed { .. } => 0,
         }
+    }
+
+    fn lagging_cursor(state: &Self::State) -> Option<&str> {
+        if (state.bytes as u64) < MAX_CURSOR_LAG {
+            return None;
+        }
+
+        let (done, name) = state.outbox.slowest()?;
+        let (_, TopicItem(_, before)) =
+            state.outbox.after(state.outbox.offset_after(done)).next()?;
+        (state.pushed_bytes - before >= MAX_CURSOR_LAG).then_some(name)
     }
 
     fn start(field: FieldServices<'_>, current: CurrentState<Self::State>) {
@@ -245,10 +259,13 @@ impl<T: Value> ChangeSource for TopicKind<T> {
 }
 
 impl<T: Value> TopicState<T> {
-    fn push(&mut self, time_us: u64, item: TopicItem<T>) -> Offset {
-        let framed_len = item.0.framed_len();
-        let offset = self.outbox.push_at(time_us, item);
-        self.bytes += number_len(offset.time_us) + framed_len;
+    fn push(&mut self, time_us: u64, element: Arc<Element<T>>) -> Offset {
+        let framed_len = element.framed_len();
+        let offset = self.outbox.push_at(time_us, TopicItem(element, self.pushed_bytes));
+
+        let stored_len = number_len(offset.time_us) + framed_len;
+        self.bytes += stored_len;
+        self.pushed_bytes += stored_len as u64;
         offset
     }
 
@@ -293,9 +310,9 @@ impl<T: Value> TopicState<T> {
     /// If a new item cannot be encoded. That fails the migration.
     #[must_use]
     pub fn map<U: Value>(&self, mut convert: impl FnMut(&T) -> U) -> TopicState<U> {
-        let mut state = TopicState { outbox: self.outbox.without_items(), bytes: 0 };
+        let mut state = TopicState { outbox: self.outbox.without_items(), ..TopicState::default() };
         for (offset, item) in self.iter() {
-            state.push(offset.time_us, TopicItem(Element::migrated(convert(item))));
+            state.push(offset.time_us, Element::migrated(convert(item)));
         }
         state
     }
@@ -303,7 +320,7 @@ impl<T: Value> TopicState<T> {
 
 impl<T: Value> Default for TopicState<T> {
     fn default() -> Self {
-        Self { outbox: Outbox::default(), bytes: 0 }
+        Self { outbox: Outbox::default(), bytes: 0, pushed_bytes: 0 }
     }
 }
 

@@ -167,6 +167,8 @@ pub(crate) struct OutboxSource<S: Clone> {
     leases: Arc<Mutex<LeaseTable>>,
     /// The subscribers for which items are kept. Set only in that copy too.
     awaited: Arc<[&'static str]>,
+    /// True if items are kept for every stored cursor. Likewise.
+    awaits_cursors: bool,
     last_report: Arc<Mutex<OutboxReport>>,
 }
 
@@ -261,6 +263,7 @@ impl<S: OutboxItem> OutboxSource<S> {
             try_current: Arc::new(try_current),
             leases: Arc::new(Mutex::new(LeaseTable::new(Term::default(), Instant::now()))),
             awaited: Arc::default(),
+            awaits_cursors: false,
             last_report: Arc::new(Mutex::new(report)),
         }
     }
@@ -280,6 +283,7 @@ impl<S: OutboxItem> OutboxSource<S> {
     pub(crate) fn start(mut self, access: &Arc<ClientAccess>, keep: &[Keep]) {
         let Some(core) = self.core.upgrade() else { return };
         self.awaited = keep.iter().filter_map(Keep::subscriber).collect();
+        self.awaits_cursors = keep.is_empty();
         for name in &*self.names {
             self.serve_functions(name, access, core.config());
         }
@@ -301,7 +305,7 @@ impl<S: OutboxItem> OutboxSource<S> {
     /// Returns a subscriber's cursor. An awaited one is at the oldest item until it subscribes, so that
     /// operators see it, and can move it.
     pub(super) fn cursor(&self, outbox: &Outbox<S>, name: &str) -> Option<Offset> {
-        outbox.cursor(name).or(self.awaits(name).then(|| outbox.trimmed()))
+        outbox.cursor(name).or(self.awaited.contains(&name).then(|| outbox.trimmed()))
     }
 
     /// Like [`Outbox::lags`], with the awaited subscribers that have no cursor.
@@ -489,7 +493,7 @@ impl<S: OutboxItem> OutboxContent for OutboxSource<S> {
     }
 
     fn awaits(&self, subscriber: &str) -> bool {
-        self.awaited.contains(&subscriber)
+        self.awaits_cursors || self.awaited.contains(&subscriber)
     }
 
     fn report(&self) -> OutboxReport {

@@ -13,8 +13,11 @@ use crate::groups::{
     types::log_end::LogEndTracker,
 };
 
-/// The limit of an outbox that declares none.
-const DEFAULT: Keep = Keep::Bytes(64 * 1024 * 1024);
+/// The items that a topic without limits keeps although no cursor needs them. With its slack it is below
+/// the lag at which such a topic is full, since a new cursor begins at the oldest item.
+const HISTORY: Keep = Keep::Bytes(48 * 1024 * 1024);
+/// The size beyond which an outbox that has only `until_done` warns.
+const WARNING_SIZE: Keep = Keep::Bytes(64 * 1024 * 1024);
 /// An outbox is trimmed to its limit once it exceeds that by this fraction of it.
 const SLACK: u64 = 16;
 /// The bytes that an item takes beyond its encoding: its time.
@@ -31,7 +34,9 @@ pub(super) struct OutboxRetention {
     limits: Vec<Keep>,
     /// The subscribers that must be done with an item before it is trimmed.
     awaited: Vec<&'static str>,
-    /// False if items are kept only for those. The default limit then only leads to a warning.
+    /// True if nothing is declared, so that every stored cursor is awaited.
+    awaits_cursors: bool,
+    /// False if items are kept only for `awaited`. The default limit then only leads to a warning.
     keeps_done_items: bool,
     /// The sizes of consecutive items from the first that is kept, and their sum.
     sizes: VecDeque<u32>,
@@ -57,11 +62,12 @@ impl OutboxRetention {
 
         let keeps_done_items = awaited.is_empty() || !limits.is_empty();
         if limits.is_empty() {
-            limits.push(DEFAULT);
+            limits.push(if awaited.is_empty() { HISTORY } else { WARNING_SIZE });
         }
         Self {
             limits,
             awaited,
+            awaits_cursors: declared.is_empty(),
             keeps_done_items,
             sizes: VecDeque::new(),
             bytes: 0,
@@ -96,6 +102,13 @@ impl OutboxRetention {
 
     /// Decides what to trim of the measured outbox.
     fn due<T: Clone>(&self, outbox: &Outbox<T>, now_us: u64) -> DueTrim {
+        if self.awaits_cursors
+            && let Some((done, _)) = outbox.slowest()
+        {
+            let (until, next_us) = self.excess(outbox, now_us, done);
+            return DueTrim { until, next_us, held_by: None };
+        }
+
         let slowest = self.awaited.iter().map(|name| (outbox.count_done(name), *name)).min();
         let Some((done, subscriber)) = slowest else {
             let (until, next_us) = self.excess(outbox, now_us, usize::MAX);
@@ -296,6 +309,27 @@ mod tests {
 
         assert_eq!(due(&[Keep::UntilDone("a")], &outbox), (3, None));
         assert!(outbox.has_room("a", 8) && !outbox.has_room("a", 7));
+    }
+
+    #[test]
+    fn without_limits_nothing_is_trimmed_that_a_cursor_still_needs() {
+        let mut outbox = Outbox::default();
+        (0..10).for_each(|item| outbox.push(item));
+        let trimmed = |outbox: &Outbox<u8>| {
+            let limits = vec![Keep::Bytes(18)];
+            let mut retention = OutboxRetention { limits, ..OutboxRetention::new(&[]) };
+            retention.measure(outbox);
+            retention.due(outbox, 0).until.sequence()
+        };
+        assert_eq!(trimmed(&outbox), 8);
+
+        mark_done(&mut outbox, "a", 10);
+        mark_done(&mut outbox, "b", 6);
+        assert_eq!(trimmed(&outbox), 6);
+
+        let name = SkipMark::new("a", outbox.offset_after(4)).to_string();
+        outbox.apply(OutboxOperation::Claim { name }, 0);
+        assert_eq!(trimmed(&outbox), 3, "`a` could not decode the fourth");
     }
 
     #[test]
