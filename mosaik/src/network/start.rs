@@ -49,7 +49,6 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
         builder.clone();
     let name = name.unwrap_or_default();
     let access = NetworkAccess::of(&config, secret.as_deref())?;
-    let is_private = access.is_guarded();
     let is_confined = access == NetworkAccess::Unguarded && sim.is_none();
     let sim = sim.map(SimulatedNode::for_start);
 
@@ -103,8 +102,7 @@ pub(super) async fn start(builder: NetworkBuilder) -> Result<Network, Error> {
         data_dir: data_dir.as_deref().map(DataDir::path),
         // The bootstrap peers of a simulated restart stand for discovery on a LAN.
         awaits_bootstrap: !sim.as_ref().is_some_and(SimulatedNode::is_restart),
-        // The public DHT is on by default, and must not slow a first try without any setting.
-        awaits_dht: ways.by_dht && (is_private || !ways.by_public_dht),
+        awaits_dht: ways.by_dht,
     };
     discovery.start_sources(sources, &node.random);
 

@@ -70,7 +70,7 @@ pub struct ConsensusConfig {
     /// |---|---|---|
     /// | if it has a bootstrap node other than itself | one responds | 45 s |
     /// | if its data directory remembers members that local discovery does not find | it meets another member | 45 s |
-    /// | if it uses the DHT with a network secret or `--dht-node` | its first lookup ends, after about 2 s | 45 s |
+    /// | if it uses the DHT | its first lookup ends, after about 2 s | 45 s |
     /// | if a first peer is connecting | it has that peer's catalog | 10 s |
     /// | if it has met its first peer by a bootstrap address | that address's other peers have had time to redial | 1 s |
     /// | if a peer announces the group | it has tried to reach that member, and was not refused | three times this delay |
