@@ -69,7 +69,7 @@ name = "released-service"
 edition.workspace = true
 
 [dependencies]
-mosaik = { path = "../$RELEASE/mosaik", default-features = false, features = ["main", "prometheus"] }
+mosaik = { path = "../$RELEASE/mosaik", default-features = false, features = ["jwt", "main", "prometheus"] }
 $(printf '%s.workspace = true\n' anyhow clap serde serde_json tokio)
 END
     cat >"$folder/service/examples/released-service.rs" <<END
@@ -96,8 +96,10 @@ async fn main(network: mosaik::Network) -> anyhow::Result<()> {
     chain::serve(&network).await
 }
 END
+    sed -e 's|after\.rs|before.rs|' -e "s|\.\./\.\./\.\./released|$root/tests/released|" \
+        tests/extended/src/bin/steps-node.rs >"$folder/service/examples/released-steps.rs"
     cargo build --manifest-path "$folder/Cargo.toml" --workspace \
-        --example released-service --example released-chain
+        --example released-service --example released-chain --example released-steps
 }
 
 roll_nodes_over() {
@@ -108,8 +110,9 @@ roll_nodes_over() {
     # Three nodes, with each storage and each quorum.
     "$built/faults" --scenario rollout --from "$built/examples/released-service" \
         --seed 8 --runs 4 --jobs 2 --megabytes 1 --guests half "$@"
-    RELEASED_NODE=$built/examples/released-chain cargo test --locked --workspace --test extended -- \
-        --ignored source_works_with_released_handlers_and_members
+    RELEASED_NODE=$built/examples/released-chain RELEASED_STEPS=$built/examples/released-steps \
+        cargo test --locked --workspace --test extended -- --ignored \
+        source_works_with_released_handlers_and_members nodes_roll_over_after_the_upgrade_steps
 }
 
 case ${1-} in

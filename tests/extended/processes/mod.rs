@@ -14,3 +14,4 @@ mod short_lived;
 mod shutdown;
 mod silence;
 mod transfer;
+mod upgrade_steps;

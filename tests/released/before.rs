@@ -1,0 +1,65 @@
+//! One declaration for each row of the changelog's table of upgrade steps, as written for the last release.
+//! `after.rs` differs from it by those steps.
+
+use mosaik::{
+    Network,
+    collections::Topic,
+    groups::{Group, GroupKey, Outbox},
+    tickets::{Hs256, Jwt, SharedKey},
+};
+
+pub const ISSUER: Hs256 = Hs256::new([7; 32]);
+
+/// Names no audience, while the nodes' tokens have one.
+fn staff() -> Jwt {
+    Jwt::with_key(ISSUER).allow_non_expiring()
+}
+
+fn customers() -> SharedKey {
+    SharedKey::new("00112233445566778899aabbccddeeff")
+}
+
+#[mosaik::group_state("steps.purse", quorum = 3)]
+#[derive(Clone, Default)]
+pub struct Purse(pub u64);
+
+#[mosaik::group_state]
+impl Purse {
+    pub fn add(&mut self) {
+        self.0 += 1;
+    }
+}
+
+pub fn join_purse(network: &Network) -> Group<Purse> {
+    let builder = network.groups().with_key(GroupKey::from_secret("steps"));
+    builder.with_state_machine(Purse::default()).join()
+}
+
+#[mosaik::replicated("steps.cache")]
+pub struct Cache {
+    pub writes: Vec<u8>,
+}
+
+#[mosaik::group_state("steps.mailer", quorum = 3, clients = customers())]
+#[derive(Clone, Default)]
+pub struct Mailer {
+    #[outbox]
+    mails: Outbox<u8>,
+}
+
+#[mosaik::group_state]
+impl Mailer {
+    pub fn mail(&mut self) -> usize {
+        self.mails.push(0);
+        self.mails.len()
+    }
+}
+
+#[mosaik::replicated("steps.office", quorum = 3, require_ticket = staff())]
+pub struct Office {
+    #[topic]
+    pub orders: Topic<u8>,
+}
+
+#[mosaik::function("steps.ping", require_ticket = staff())]
+pub async fn ping() {}
