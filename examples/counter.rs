@@ -14,7 +14,7 @@ impl Counter {
     }
 }
 
-#[mosaik::main("counter", offline = true, log = "warn")] // finds the others on this machine or LAN
+#[mosaik::main("counter", log = "warn")] // finds the others on this machine
 async fn main(network: mosaik::Network) -> anyhow::Result<()> {
     let counter = network.join::<Counter>();
     counter.when().online().await; // once all three run

@@ -23,6 +23,10 @@ pub mod tutorial {}
 pub mod glossary {}
 
 #[doc = include_str!("../../docs/links.md")]
+#[doc = include_str!("../../docs/defaults.md")]
+pub mod defaults {}
+
+#[doc = include_str!("../../docs/links.md")]
 #[doc = include_str!("../../docs/networks.md")]
 pub mod networks {}
 
