@@ -38,19 +38,17 @@ impl<F: Fn(&str) -> Option<OsString>> Env<F> {
 
     pub(super) fn path(&self, name: &'static str) -> Option<PathBuf> {
         let path = text::path((self.lookup)(name)?.as_ref());
-        let is_empty = path.as_os_str().is_empty();
-        // An empty variable of a secret or of a shared key is an error instead.
-        if is_empty && matches!(name, "MOSAIK_DATA_DIR" | "MOSAIK_SECRET_KEY_FILE") {
-            self.warn_of_empty(name);
-        }
-
-        (!is_empty).then_some(path)
+        (!path.as_os_str().is_empty()).then_some(path)
     }
 
-    /// Reads the path of a file with secrets. An empty one is an error: its value has probably got lost.
-    pub(super) fn secret_path(&self, name: &'static str) -> Result<Option<PathBuf>, SettingsError> {
+    /// Reads a path whose absence would lose data or a secret. An empty one is an error: its value has
+    /// probably got lost.
+    pub(super) fn nonempty_path(
+        &self,
+        name: &'static str,
+    ) -> Result<Option<PathBuf>, SettingsError> {
         match self.path(name) {
-            None if (self.lookup)(name).is_some() => Err(SettingsError::EmptySecret { name }),
+            None if (self.lookup)(name).is_some() => Err(SettingsError::Empty { name }),
             path => Ok(path),
         }
     }
@@ -135,7 +133,7 @@ impl<F: Fn(&str) -> Option<OsString>> Env<F> {
         }
 
         match [name, file].into_iter().find(|name| (self.lookup)(name).is_some()) {
-            Some(name) => Err(SettingsError::EmptySecret { name }),
+            Some(name) => Err(SettingsError::Empty { name }),
             None => Ok(None),
         }
     }
@@ -148,11 +146,6 @@ impl<F: Fn(&str) -> Option<OsString>> Env<F> {
             None => self.secret("MOSAIK_GROUP_KEY", "MOSAIK_GROUP_KEY_FILE")?,
         };
         Ok(text.map(|text| GroupKey::new(Digest::from_secret(&text))))
-    }
-
-    fn warn_of_empty(&self, name: &str) {
-        let warning = format!("{name} is empty, and is ignored: give it its value, or unset it");
-        self.warnings.borrow_mut().push(warning);
     }
 
     /// Reads the storage key in the file of a flag, or else of the variable. If that is empty, its value has
@@ -171,7 +164,7 @@ impl<F: Fn(&str) -> Option<OsString>> Env<F> {
             Some(path) => StorageKey::from_file(&path)
                 .map(Some)
                 .map_err(|source| SettingsError::ReadSecret { path, source }),
-            None if (self.lookup)(name).is_some() => Err(SettingsError::EmptySecret { name }),
+            None if (self.lookup)(name).is_some() => Err(SettingsError::Empty { name }),
             None => Ok(None),
         }
     }

@@ -17,10 +17,9 @@ pub(crate) enum SettingsError {
     ReadSecret { path: PathBuf, source: io::Error },
 
     #[error(
-        "the environment variable {name} is empty: give it its value, or unset it to run without \
-         that secret"
+        "the environment variable {name} is empty: give it its value, or unset it to run without it"
     )]
-    EmptySecret { name: &'static str },
+    Empty { name: &'static str },
 
     #[error("cannot use the policy document in {}", path.display())]
     #[cfg(feature = "jwt")]

@@ -107,8 +107,10 @@ impl ProgramSettings {
     ) -> Result<Self, SettingsError> {
         let env = Env::new(env, networks)?;
         let (roles, cluster) = roles::resolve(&program.roles, &flags.roles, &env)?;
-        let data_dir = flags.data_dir.as_deref().map(text::path).or(env.path("MOSAIK_DATA_DIR"));
-        let data_dir = data_dir.or(program.data_dir.clone());
+        let data_dir = match &flags.data_dir {
+            Some(path) => Some(text::path(path)),
+            None => env.nonempty_path("MOSAIK_DATA_DIR")?.or(program.data_dir.clone()),
+        };
 
         // Before any file is read.
         let is_confidential = program.storage_key.is_some();
@@ -158,7 +160,7 @@ impl ProgramSettings {
             group_key: env.group_key(flags.group_key_file.as_deref())?,
             rotated_secrets: match flags.rotated_secrets {
                 Some(path) => Some(read_keys(path)?),
-                None => env.secret_path("MOSAIK_ROTATED_SECRETS")?.map(read_keys).transpose()?,
+                None => env.nonempty_path("MOSAIK_ROTATED_SECRETS")?.map(read_keys).transpose()?,
             },
             rotated_keys: key_files
                 .into_iter()

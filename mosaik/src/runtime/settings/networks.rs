@@ -176,7 +176,11 @@ fn assign_keys<F: Fn(&str) -> Option<OsString>>(
     flags: &MosaikFlags,
     env: &Env<F>,
 ) -> Result<(), SettingsError> {
-    let files = or_else(flags.secret_key_file.clone(), || env.paths("MOSAIK_SECRET_KEY_FILE"))?;
+    const VARIABLE: &str = "MOSAIK_SECRET_KEY_FILE";
+    let files = or_else(flags.secret_key_file.clone(), || {
+        env.nonempty_path(VARIABLE)?;
+        env.paths(VARIABLE)
+    })?;
     if !files.is_empty() && files.len() != networks.len() {
         return Err(SettingsError::Keys { networks: networks.len(), keys: files.len() });
     }

@@ -246,8 +246,10 @@ fn storage_key_in_place_of_its_file_is_refused_and_not_quoted() {
 }
 
 #[test]
-fn empty_secret_is_refused_unless_another_is_given() {
+fn empty_secret_or_directory_is_refused_unless_another_is_given() {
     for name in [
+        "MOSAIK_DATA_DIR",
+        "MOSAIK_SECRET_KEY_FILE",
         "MOSAIK_NETWORK_SECRET",
         "MOSAIK_NETWORK_SECRET_FILE",
         "MOSAIK_ROTATED_SECRETS",
