@@ -107,6 +107,11 @@ impl Link {
         self.0.claim.peer
     }
 
+    /// The start time of the peer's run at the other end. Its record may be that of another run.
+    pub(crate) fn peer_start(&self) -> u64 {
+        self.0.claim.start
+    }
+
     /// The version of the wire protocol that the peer speaks.
     pub(crate) fn version(&self) -> u32 {
         self.0.claim.version

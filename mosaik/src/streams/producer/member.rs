@@ -27,6 +27,8 @@ pub(super) struct AdmittedConsumer {
     pub(super) channel: Arc<Channel>,
     pub(super) info: ChannelInfo,
     pub(super) peer: PeerInfo,
+    /// The start time of the run that has subscribed. `peer` may show its successor already.
+    pub(super) run: u64,
     /// The expiration of the peer's access, at which its tickets are checked again.
     pub(super) until: Expiration,
     pub(super) state: watch::Sender<State>,

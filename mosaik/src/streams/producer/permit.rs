@@ -28,6 +28,8 @@ pub(super) enum SubscriberRequest {
 #[derive(Debug)]
 pub(super) struct Join {
     pub(super) peer: PeerInfo,
+    /// The start time of the run that asks.
+    pub(super) run: u64,
     pub(super) request: Subscribe,
     pub(super) reply: oneshot::Sender<Result<ConsumerPermit, PermitRefusal>>,
 }

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use chrono::{DateTime, Utc};
 use tokio::time::Instant;
 
 use super::{permit::ConsumerKey, ring::CursorId};
@@ -18,7 +17,7 @@ const PROLONGATION: Duration = Duration::from_secs(1);
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum ResumeTarget {
     /// The cursor of one consumer, and the time at which its node started.
-    Cursor(ConsumerKey, CursorId, DateTime<Utc>),
+    Cursor(ConsumerKey, CursorId, u64),
     /// An empty group, the peer of its last member, and the time by which its deadline has moved.
     Group { group: UniqueId, by: PeerId, prolonged: Duration },
 }
@@ -86,8 +85,8 @@ impl ResumeReservations {
     /// Takes the cursors of consumers that cannot resume, because their node has started again.
     pub(super) fn take_restarted(&mut self, catalog: &Catalog) -> Vec<ResumeTarget> {
         self.take(|target, _| match target {
-            ResumeTarget::Cursor((peer, _), _, started_at) => {
-                catalog.get(peer).is_some_and(|record| record.started_at() > *started_at)
+            ResumeTarget::Cursor((peer, _), _, run) => {
+                catalog.get(peer).is_some_and(|record| record.update_version().start() > *run)
             }
             ResumeTarget::Group { .. } => false,
         })
@@ -157,7 +156,7 @@ mod tests {
     #[test]
     fn a_consumer_competes_with_its_peers_other_reservations_oldest_first() {
         let [peer, other] = [1, 2].map(|seed| SecretKey::from_bytes(&[seed; 32]).public());
-        let cursor = |key| ResumeTarget::Cursor(key, CursorId::new(0), DateTime::UNIX_EPOCH);
+        let cursor = |key| ResumeTarget::Cursor(key, CursorId::new(0), 0);
         let group = UniqueId::from("group");
         let now = Instant::now();
         let later = now + Duration::from_secs(1);

@@ -129,7 +129,8 @@ impl Subscriber {
         };
 
         let (reply, response) = oneshot::channel();
-        let join = SubscriberRequest::Join(Box::new(Join { peer, request, reply }));
+        let run = self.link.peer_start();
+        let join = SubscriberRequest::Join(Box::new(Join { peer, run, request, reply }));
         let response = match core.requests.unbounded_send(join) {
             Ok(()) => response.await.ok(),
             Err(_) => None,

@@ -127,9 +127,9 @@ impl Worker {
     fn handle(&mut self, request: SubscriberRequest) {
         match request {
             SubscriberRequest::Join(join) => {
-                let Join { peer, request, reply } = *join;
+                let Join { peer, run, request, reply } = *join;
                 // If the task is gone, dropping the permit releases it.
-                let _ = reply.send(self.join(peer, request));
+                let _ = reply.send(self.join(peer, run, request));
             }
             SubscriberRequest::Attach(attach) => {
                 let Attach { number, stream, reply } = *attach;
@@ -179,6 +179,7 @@ impl Worker {
     fn join(
         &mut self,
         peer: PeerInfo,
+        run: u64,
         request: Subscribe,
     ) -> Result<ConsumerPermit, PermitRefusal> {
         let config = &self.core.config;
@@ -229,6 +230,7 @@ impl Worker {
             channel,
             info,
             peer,
+            run,
             until,
             state,
             end: Some(end),
@@ -375,9 +377,10 @@ impl Worker {
                 Some(group) => {
                     ResumeTarget::Group { group, by: member.key.0, prolonged: Duration::ZERO }
                 }
-                None => ResumeTarget::Cursor(member.key, cursor, member.peer.started_at()),
+                None => ResumeTarget::Cursor(member.key, cursor, member.run),
             };
-            return self.reservations.insert(target, after(window));
+            self.reservations.insert(target, after(window));
+            return self.release_restarted();
         }
 
         let is_handed_over = member
@@ -397,15 +400,16 @@ impl Worker {
         self.core.leave(cursor, member.recipient(), cause);
     }
 
+    fn release_restarted(&mut self) {
+        let restarted = self.reservations.take_restarted(&self.discovery.catalog());
+        release(&self.core, restarted, LossCause::ConsumerRestarted);
+    }
+
     /// Checks consumers again after a catalog change, and invites those that are now eligible.
     fn review(&mut self) {
-        let catalog = self.discovery.catalog();
-        release(
-            &self.core,
-            self.reservations.take_restarted(&catalog),
-            LossCause::ConsumerRestarted,
-        );
+        self.release_restarted();
 
+        let catalog = self.discovery.catalog();
         let rtt = |peer: &PeerInfo| self.discovery.rtt(peer.id()).or(peer.rtt());
         let mut changed = false;
         for member in self.members.values_mut() {

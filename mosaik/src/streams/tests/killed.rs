@@ -49,6 +49,25 @@ fn restarted_consumer_does_not_stop_the_others() {
 }
 
 #[test]
+fn restart_that_is_known_before_the_connection_breaks_frees_the_items() {
+    with_nodes(async |mut n| {
+        let producer = n[0].streams().produce::<u64>();
+        for node in &n[1..3] {
+            tokio::spawn(node.streams().consume::<u64>().count());
+        }
+        producer.when().subscribed().minimum_of(2).await;
+
+        // The new run's record reaches the producer only through the other nodes.
+        n.cut(2, 0);
+        n.crash(2);
+        send_at(&producer, 0..1, 10).await;
+        n.restart(2).await;
+        sleep(SECOND * 30).await;
+        assert_eq!(lost(&n[0], &producer), [("ConsumerRestarted", 1)]);
+    });
+}
+
+#[test]
 fn killed_share_group_does_not_stop_the_others() {
     with_nodes(async |n| {
         let victim = member(&n[2]);

@@ -51,7 +51,8 @@ async fn expiry_check_uses_the_renewed_ticket() {
         reads_requests: false,
     };
     let info = PeerInfo::new(discovery.catalog().get(&peer).unwrap().clone(), None);
-    let mut permit = worker.join(info, request).unwrap();
+    let run = info.update_version().start();
+    let mut permit = worker.join(info, run, request).unwrap();
     n[1].discovery().replace_ticket(new.clone()).unwrap();
     until(|| knows(&new)).await;
     sleep(Duration::from_secs(25)).await;
