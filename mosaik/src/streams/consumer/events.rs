@@ -67,8 +67,8 @@ pub struct Gap {
     /// The sender of the items.
     #[debug("{}", producer.fmt_short())]
     pub producer: PeerId,
-    /// The number of missing items; `None` if the producer has restarted, so that it is unknown
-    /// whether any are missing.
+    /// The number of missing items; `None` if it is unknown whether any are missing, because the
+    /// producer has restarted, or discovery has dropped its node while it was disconnected.
     pub missed: Option<u64>,
 }
 
@@ -143,6 +143,7 @@ impl ConsumerEvents {
                 "\"{stream}\" may have missed the last items of {producer}, which has gone while it was disconnected; see how it ended"
             );
         }
+        self.emit(Event::Gap(Gap { producer, missed: None }));
     }
 
     fn may_log_gap(&self) -> bool {

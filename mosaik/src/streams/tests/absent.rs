@@ -1,9 +1,14 @@
 //! Consumers that are disconnected for longer than the resume window, while their nodes run.
 
+use std::assert_matches;
+
 use tokio::time::Instant;
 
 use super::{scenario::*, *};
-use crate::streams::Preference;
+use crate::streams::{
+    Preference,
+    consumer::{Event, Gap},
+};
 
 /// Cuts node 1 off, and waits until the resume window of its consumer has passed.
 async fn disconnect(n: &[Network]) {
@@ -115,5 +120,21 @@ fn both_ends_report_the_gap_after_discovery_has_forgotten_them() {
         for mut consumer in [of_all, of_one] {
             assert_eq!((soon(consumer.recv()).await, consumer.missed()), (Some(10), 10));
         }
+    });
+}
+
+#[test]
+fn producer_that_dies_for_good_leaves_a_gap_of_unknown_size() {
+    with_nodes(async |n| {
+        let producer = n[0].streams().produce::<u64>();
+        let consumer = n[1].streams().consume::<u64>();
+        producer.when().subscribed().await;
+        sleep(SECOND).await;
+
+        let mut events = consumer.events();
+        n.crash(0);
+        assert_matches!(events.recv().await, Ok(Event::Disconnected { .. }));
+        let gap = Gap { producer: n[0].local().id(), missed: None };
+        assert_eq!(events.recv().await, Ok(Event::Gap(gap)));
     });
 }

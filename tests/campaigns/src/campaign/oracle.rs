@@ -132,7 +132,11 @@ impl Oracle {
 
     /// Is it of the run that it should be of?
     fn run(&mut self, received: &Received, reported: ReportedGap) {
-        let Received { consumer, producer, .. } = received;
+        let Received { consumer, producer, at, .. } = received;
+        let nodes = (consumer.node, producer.node);
+        let had = self.had.get(&(*consumer, *producer));
+        let was_lost = had.is_some_and(|had| self.outages.may_forget(nodes, had.at, *at));
+
         let before = self.runs.insert((*consumer, producer.node), producer.run);
         match before {
             Some(before) if before > producer.run => {
@@ -141,7 +145,7 @@ impl Oracle {
             Some(before) if before < producer.run && !reported.restarted => {
                 self.add_finding(received, "and was not told that the producer is a new one");
             }
-            Some(before) if before == producer.run && reported.restarted => {
+            Some(before) if before == producer.run && reported.restarted && !was_lost => {
                 self.add_finding(received, "and was told that the producer is a new one");
             }
             _ => {}
@@ -165,7 +169,7 @@ impl Oracle {
     }
 
     /// Records a report that `missing` items from a producer on this node precede the next one.
-    /// `None` reports a new producer.
+    /// `None` reports a new producer, or one that discovery has dropped.
     pub fn reported(&mut self, consumer: Place, producer_node: usize, missing: Option<u64>) {
         *self.told_in_all.entry(consumer).or_default() += missing.unwrap_or_default();
         let reported = self.reported.entry((consumer, producer_node)).or_default();
@@ -353,6 +357,10 @@ mod tests {
             it.got(A, B, &[0]).reports_gap(None).got(A, B, &[1]);
         });
         one_finding(&lied, "and was told that the producer is a new one");
+        let lost = findings(Kind::Block, |it| {
+            it.got(A, B, &[0]).cut(300).reports_gap(None).got(A, B, &[1]);
+        });
+        assert!(lost.is_empty(), "{lost:?}");
         let back = findings(Kind::Block, |it| {
             it.got(A, AGAIN, &[0]).got(A, B, &[0]);
         });

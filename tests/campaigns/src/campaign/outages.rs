@@ -73,13 +73,21 @@ impl Outages {
     /// producer may have given up items of so many `bytes`.
     pub fn excuse(&self, between: Way, from: Duration, to: Duration, bytes: u64) -> bool {
         let kept_for = if bytes >= KEPT_BYTES { RESUME_WINDOW } else { FORGOTTEN_AFTER };
-        let kept_apart = |(begun, ended): (Duration, Duration)| {
-            let laborious = self.poor.touching(between, ended, ended).next().is_some();
-            ended - begun + if laborious { LABORIOUS } else { Duration::ZERO } >= kept_for
-        };
         let slow = |(begun, ended): (Duration, Duration)| ended - begun >= STALL_TIMEOUT;
-        self.cuts.touching(between, from, to).any(kept_apart)
+        self.were_apart(between, from, to, kept_for)
             || self.slow.touching(between, from, to).any(slow)
+    }
+
+    /// Returns true if, between `from` and `to`, the two nodes may have dropped each other's records.
+    pub fn may_forget(&self, between: Way, from: Duration, to: Duration) -> bool {
+        self.were_apart(between, from, to, FORGOTTEN_AFTER)
+    }
+
+    fn were_apart(&self, between: Way, from: Duration, to: Duration, span: Duration) -> bool {
+        self.cuts.touching(between, from, to).any(|(begun, ended)| {
+            let laborious = self.poor.touching(between, ended, ended).next().is_some();
+            ended - begun + if laborious { LABORIOUS } else { Duration::ZERO } >= span
+        })
     }
 }
 
