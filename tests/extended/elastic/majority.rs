@@ -4,6 +4,7 @@ use mosaik::{
     collections::{Cell, CollectionConfig, Error, Map, Once},
     testing::{Faults, Simulation, simulate},
 };
+use mosaik_tests::node_log::NodeLog;
 
 use super::*;
 
@@ -112,9 +113,11 @@ fn one_of_two_voters_goes_on_once_the_others_key_answers_as_another_run() {
             sleep(secs(10)).await;
             maps[0].insert(0, 0).await.unwrap();
 
+            let log = NodeLog::listen();
             nodes.restart(killed).await;
             let restarted = open(&nodes[killed]);
             assert_heals(&restarted).await;
+            assert_eq!(log.count("only the missing members hold"), 0, "{}", log.lines());
         });
     }
 }

@@ -110,7 +110,9 @@ impl Worker {
                 Effect::Start { incarnation, timing, is_founder } => {
                     self.enter(incarnation, timing, is_founder).await
                 }
-                Effect::Reform { incarnation, timing } => self.reform(incarnation, timing).await,
+                Effect::Reform { incarnation, timing, is_complete } => {
+                    self.reform(incarnation, timing, is_complete).await
+                }
                 Effect::HandOver { leader, incarnation, has_lost } => spawn_handover(
                     &self.cx,
                     &self.handover,
@@ -199,8 +201,14 @@ impl Worker {
         }
     }
 
-    async fn reform(&mut self, incarnation: IncarnationId, timing: Timing) -> Option<Input> {
-        let Some(initial) = initial_snapshot(&self.cx, &self.handover, self.formation.me()).await
+    async fn reform(
+        &mut self,
+        incarnation: IncarnationId,
+        timing: Timing,
+        is_complete: bool,
+    ) -> Option<Input> {
+        let me = self.formation.me();
+        let Some(initial) = initial_snapshot(&self.cx, &self.handover, me, is_complete).await
         else {
             if self.persistence.is_on_disk() && self.handover.is_unreadable() {
                 self.exit = Some(WorkerExit::unreadable_log());

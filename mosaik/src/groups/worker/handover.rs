@@ -255,11 +255,13 @@ pub(super) fn spawn_handover(
     None
 }
 
-/// Encodes the retained state as the start of a new log. A failure is logged.
+/// Encodes the retained state as the start of a new log. It `is_complete` if it holds every acknowledged
+/// command. A failure is logged.
 pub(super) async fn initial_snapshot(
     cx: &WorkerContext,
     handover: &HandoverState,
     me: MemberId,
+    is_complete: bool,
 ) -> Option<InitialSnapshot> {
     let retained = handover.retained.as_ref()?;
     let state = retained.state(&cx.core).await?;
@@ -276,11 +278,13 @@ pub(super) async fn initial_snapshot(
     let group = cx.group();
     let name = cx.name();
     match &encoded {
+        Ok(_) if is_complete => {
+            tracing::info!(%group, %index, "{name} goes on with all that it has acknowledged, since its other voter has ended");
+        }
         Ok(_) => {
             tracing::warn!(%group, %index, "{name} has no quorum, and goes on from this node's log; \
                 commands that only the missing members hold are not part of it; \
                 reconnect or replace those members");
-            cx.core.emit(GroupEvent::Reformed { index });
         }
         Err(error) => {
             tracing::error!(%group, %error, "{name} cannot be reformed: its state does not encode; \
@@ -288,7 +292,9 @@ pub(super) async fn initial_snapshot(
         }
     }
 
-    encoded.ok()
+    let snapshot = encoded.ok()?;
+    cx.core.emit(GroupEvent::Reformed { index });
+    Some(snapshot)
 }
 
 impl RetainedState {

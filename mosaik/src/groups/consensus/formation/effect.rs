@@ -36,6 +36,8 @@ pub(crate) enum Effect {
     Reform {
         incarnation: IncarnationId,
         timing: Timing,
+        /// True if that log is known to hold every acknowledged command.
+        is_complete: bool,
     },
     /// Hands the retained log over to a leader. The worker responds with `Input::HandedOver`.
     HandOver {

@@ -161,7 +161,8 @@ impl Formation {
         if !is_due || !self.may_reform() || loss.is_deferring || !self.is_due(loss.defers_until) {
             return None;
         }
-        Some(self.retain(view, DiscardReason::Reforming, NextStep::Reform))
+        let is_complete = self.is_last_voter(view) && self.retention.is_none();
+        Some(self.retain(view, DiscardReason::Reforming, NextStep::Reform { is_complete }))
     }
 
     fn update_loss(&self, before: Option<QuorumLoss>, view: &FormationView) -> QuorumLoss {

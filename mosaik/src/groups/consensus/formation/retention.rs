@@ -19,8 +19,8 @@ const MAX_REFUSED: usize = 64;
 /// The purpose for which a member leaves with its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NextStep {
-    /// It reforms at once.
-    Reform,
+    /// It reforms at once. Its log `is_complete` if it is known to hold every acknowledged command.
+    Reform { is_complete: bool },
     /// It prefers `target`. If it `has_lost`, it joins even if calls are dropped.
     Join { target: IncarnationId, has_lost: bool },
 }
@@ -51,7 +51,7 @@ impl Formation {
             },
             (phase, Some(retention)) if self.may_reform() => {
                 let founds = matches!(phase, Some(Phase::Entering(entering)) if entering.founds);
-                match founds || retention.next == NextStep::Reform {
+                match founds || matches!(retention.next, NextStep::Reform { .. }) {
                     true => QuorumStatus::Reforming,
                     false => QuorumStatus::Retaining { index: retention.index },
                 }
@@ -203,6 +203,8 @@ impl Formation {
     }
 
     fn found_from(&mut self, retention: &mut Retention) -> Phase {
+        let is_complete = retention.next == NextStep::Reform { is_complete: true };
+
         // If the start fails, the next attempt waits for `reform_after`.
         retention.next = NextStep::Join { target: retention.incarnation, has_lost: false };
         retention.retry_at = self.now + self.config.reform_after;
@@ -212,7 +214,7 @@ impl Formation {
         self.raft = None;
 
         let incarnation = self.new_incarnation();
-        self.emit(Effect::Reform { incarnation, timing: self.timing });
+        self.emit(Effect::Reform { incarnation, timing: self.timing, is_complete });
         Phase::Entering(EnteringPhase {
             incarnation,
             founds: true,
