@@ -4,6 +4,7 @@ use mosaik::{
     groups::{BackupError, StorageError},
     network::{NetworkError, StorageKey},
 };
+use mosaik_tests::{eventually, node_log::NodeLog};
 use tokio::time::timeout;
 
 use super::*;
@@ -65,6 +66,24 @@ async fn total_with(
     let served = is_online.then(|| total(&group));
     node.shutdown().await;
     served
+}
+
+#[test]
+fn member_warns_once_if_it_lacks_the_key_of_another() {
+    for (keys, warnings) in [([true, false], 1), ([true, true], 0), ([false, false], 0)] {
+        simulate(seed(), async |simulation| {
+            let (log, root) = (NodeLog::listen(), private_dir().unwrap());
+            let directory = |name| root.path().join(name);
+            let [first, second] = keys.map(|has_key| has_key.then(storage_key));
+            let (ada, group) = start(&simulation, &directory("ada"), first).await.unwrap();
+            count(&group, TOTAL).await;
+
+            let (ben, joined) = start(&simulation, &directory("ben"), second).await.unwrap();
+            ben.discovery().dial(ada.local().addr()).await;
+            eventually(secs(60), "the state", || total(&joined) == TOTAL).await;
+            assert_eq!(log.count("in plain text"), warnings, "{}", log.lines());
+        });
+    }
 }
 
 #[test]

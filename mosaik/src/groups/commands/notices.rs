@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::requests::encode;
+use super::{backup::has_storage_key, requests::encode};
 use crate::{
     groups::{
         MemberState,
@@ -50,6 +50,9 @@ pub(crate) struct StatusWithFormats {
     /// The foundings whose logs this member has handed over.
     #[serde(deserialize_with = "schema::or_default")]
     pub(crate) merged: Vec<IncarnationId>,
+    /// False from an older release.
+    #[serde(deserialize_with = "schema::or_default")]
+    pub(crate) has_storage_key: bool,
 }
 
 pub(crate) fn encode_status(core: &MemberState, formation: FormationStatus) -> Bytes {
@@ -62,6 +65,7 @@ pub(crate) fn encode_status(core: &MemberState, formation: FormationStatus) -> B
         quorum: Some(core.config().quorum.on_wire()),
         storage: Some(core.config().storage),
         merged: core.service::<Arc<SeenFounding>>().merged(),
+        has_storage_key: has_storage_key(core),
     })
 }
 

@@ -14,7 +14,7 @@ use super::{
 use crate::{
     discovery::{Catalog, PeerDelta, SignedPeerEntry},
     groups::{
-        GroupCaller, GroupEvent, LeaveReason,
+        GroupCaller, GroupEvent, LeaveReason, Storage,
         commands::{
             notices::{DeadPeerStartTimes, StatusWithFormats, WorkerNotice},
             requests::{decode, encode},
@@ -134,6 +134,7 @@ impl Worker {
             joins_only,
             storage,
             merged,
+            has_storage_key,
         } = decode(status)?;
         (formation.is_restored, formation.joins_only) = (is_restored, joins_only);
         let (formats, results) = formats.zip(results)?;
@@ -156,6 +157,10 @@ impl Worker {
         if has_other_quorum {
             // Their promises bind them by other rules, so they found nothing together.
             formation.founding_quorum = FoundingQuorum::Promised;
+        }
+
+        if has_storage_key && storage == Some(Storage::Disk) && !formation.observer {
+            self.persistence.on_encrypting_peer(&self.cx, peer);
         }
 
         self.foundings.on_status(peer, &formation, storage, &merged);

@@ -90,6 +90,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
                 joins_only: true,
                 storage: Some(crate::groups::Storage::Disk),
                 merged: vec![incarnation],
+                has_storage_key: true,
                 results: Some(ResultsClaim::default()),
             }),
         );

@@ -8,7 +8,7 @@ use super::{context::WorkerContext, node::LogStart, rollback, spec};
 use crate::{
     groups::{
         GroupCaller, MachineFormat,
-        commands::{notices::WorkerNotice, requests::encode},
+        commands::{backup::has_storage_key, notices::WorkerNotice, requests::encode},
         compat::StoredSigns,
         consensus::{
             bonds::BondHandle,
@@ -29,7 +29,7 @@ use crate::{
             ids::{IncarnationId, MemberId},
         },
     },
-    id::GroupId,
+    id::{GroupId, PeerId},
 };
 
 /// A change of a member's files. Each is synced before the next begins, so their order decides which
@@ -81,6 +81,7 @@ pub(super) struct Persistence {
     damage: Option<StorageError>,
     /// The arguments with which the format file was written last.
     stored_format: Option<(MemberId, MachineFormat, u8)>,
+    is_plain_text_logged: bool,
 }
 
 impl Persistence {
@@ -95,7 +96,20 @@ impl Persistence {
             observed,
             damage,
             stored_format: None,
+            is_plain_text_logged: false,
         }
+    }
+
+    /// Warns once if this member stores in plain text what the peer encrypts. The group admits it, since
+    /// that is how a key is adopted.
+    pub(super) fn on_encrypting_peer(&mut self, cx: &WorkerContext, peer: PeerId) {
+        if !self.is_on_disk() || has_storage_key(&cx.core) || self.is_plain_text_logged {
+            return;
+        }
+
+        self.is_plain_text_logged = true;
+        tracing::warn!(group = %cx.group(), "{} is stored here in plain text, while {} encrypts it; remove this \
+            node, erase its directory, and start it with --storage-key-file and --join-only", cx.name(), peer.fmt_short());
     }
 
     /// Follows the storage of the incarnation that the member enters: an observer stores no group in memory.

@@ -54,6 +54,10 @@ fn context_of(core: &MemberState) -> &BackupContext {
     core.service::<OnceLock<BackupContext>>().get().expect("it is set when the member is created")
 }
 
+pub(crate) fn has_storage_key(core: &MemberState) -> bool {
+    context_of(core).encryption.cipher().is_some()
+}
+
 /// Returns false if a backup of the group would show the values of its zone.
 pub(crate) fn has_backups(core: &MemberState) -> bool {
     core.config().zone.is_none() || context_of(core).encryption.protects_zones()
