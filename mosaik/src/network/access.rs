@@ -70,7 +70,7 @@ fn refuse_empty_secrets(config: &NetworkConfig, secret: Option<&[u8]>) -> Result
         "the network's secret"
     } else if config.rotated_secrets.iter().any(has_empty_key) {
         "a rotated secret"
-    } else if config.group_key.is_some_and(|key| *key.secret() == empty) {
+    } else if config.group_key.is_some_and(|key| key.is_empty()) {
         "the group key"
     } else if config.rotated_keys.values().any(has_empty_key) {
         "a rotated key"

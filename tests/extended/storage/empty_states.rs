@@ -141,6 +141,12 @@ async fn default_name_founds_nothing_on_disk_but_joins_and_resumes(mut nodes: [N
     assert_eq!(resumed.add().await.unwrap(), 2);
 }
 
+#[mosaik::network_test(sim)]
+async fn no_group_is_founded_under_an_empty_secret(node: Network) {
+    let till = Till::join(&node, GroupKey::from_secret(""));
+    assert!(failure(till.when().online().or_ended()).await.contains("its secret is empty"));
+}
+
 #[mosaik::group_state("storage.invoices", quorum = 3)]
 #[derive(Clone, Default)]
 struct Invoices(u64);

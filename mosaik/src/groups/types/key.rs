@@ -36,13 +36,10 @@ impl GroupKey {
         Self(secret)
     }
 
-    /// Creates a key from a secret text or digest.
+    /// Creates a key from a secret text or digest. Under an empty one, no group is founded.
     pub fn from_secret(secret: impl Into<Digest>) -> Self {
         let secret = secret.into();
         secret.forget_text();
-        if secret == Digest::from("") {
-            tracing::warn!("a group's secret is empty, and keeps nobody out: give it a value");
-        }
         Self(secret)
     }
 
@@ -65,6 +62,10 @@ impl GroupKey {
     #[must_use]
     pub const fn secret(&self) -> &Digest {
         &self.0
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0 == Digest::from("")
     }
 
     /// Derives the separate key that the group has in a trust zone.

@@ -41,12 +41,17 @@ impl FoundingBar {
     }
 
     fn find_reason(&self, cx: &WorkerContext) -> Option<String> {
-        let store = self.store.as_ref()?;
         let config = cx.config();
         let is_on_disk = spec::is_on_disk(config);
-        let is_stored = store.holds(&config.id);
+        let is_stored = self.store.as_ref().is_some_and(|store| store.holds(&config.id));
         if is_on_disk && is_stored {
             return None;
+        }
+
+        if config.key.is_empty() {
+            return Some(
+                "its secret is empty, as when a variable has got lost; give it a value".to_owned(),
+            );
         }
 
         if is_on_disk && let Some(name) = config.default_name {
@@ -72,7 +77,7 @@ impl FoundingBar {
         if !self.has_node_key {
             return None;
         }
-        let namesake = closed_namesake(&cx.core, store)?;
+        let namesake = closed_namesake(&cx.core, self.store.as_ref()?)?;
         Some(format!(
             "the data directory holds one of that name under another key or zone (group {}); give the \
              previous key by --group-key-file or MOSAIK_GROUP_KEY (by default it was the network's secret, \
