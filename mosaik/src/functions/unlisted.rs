@@ -1,6 +1,7 @@
 //! Functions that no record lists, such as those that the members of a group serve to its clients.
 
 use std::{
+    collections::BTreeSet,
     marker::PhantomData,
     sync::{Arc, LazyLock},
     time::Duration,
@@ -145,6 +146,21 @@ impl HandlerPool {
             if candidates.changed().await.is_err() {
                 std::future::pending().await
             }
+        }
+    }
+
+    /// Waits for a peer or a restart that is not among the `known` runs, and replaces those. A run is a peer
+    /// with its start time.
+    pub(crate) async fn newcomer(&self, known: &mut BTreeSet<(PeerId, u64)>) {
+        let run = |peer: &HandlerCandidate| (*peer.entry.id(), peer.entry.update_version().start());
+        loop {
+            let changed = self.changed();
+            let runs = BTreeSet::from_iter(self.candidates.borrow().iter().map(run));
+            if !runs.is_subset(known) {
+                *known = runs;
+                return;
+            }
+            changed.await;
         }
     }
 

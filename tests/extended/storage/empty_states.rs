@@ -287,6 +287,22 @@ async fn reads_of_a_collection_client_name_the_new_founding(nodes: [Network; 3])
     assert!(refusal.contains("was founded anew"), "{refusal}");
 }
 
+#[mosaik::network_test(sim, disk, seed = 1, seeds = 2, timeout = "1h")]
+async fn idle_client_finds_the_new_founding_before_its_first_call(nodes: [Network; 3]) {
+    let _writer = Map::<u8, u8>::new(&nodes[0], "rates");
+    let client = Map::<u8, u8>::client(&nodes[2], "rates");
+    within(secs(60), "the client", client.online()).await;
+
+    nodes.crash(0);
+    sleep(secs(600)).await;
+    let empty = Map::<u8, u8>::new(&nodes[1], "rates");
+    within(secs(120), "the empty map", empty.when().online()).await;
+    sleep(secs(15)).await;
+    assert!(nodes[2].readiness().reasons().concat().contains("was founded anew"));
+    let refusal = client.insert(1, 1).await.unwrap_err().to_string();
+    assert!(refusal.contains("was founded anew"), "{refusal}");
+}
+
 #[mosaik::network_test(sim, disk, seed = 1, timeout = "1h")]
 async fn writer_that_a_reader_keeps_from_founding_says_so(mut nodes: [Network; 3]) {
     let _writer = Map::<u8, u8>::new(&nodes[0], "rates");

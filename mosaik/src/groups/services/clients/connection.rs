@@ -506,6 +506,32 @@ impl ClientConnection {
         *error == ClientError::FoundedAnew && self.health.is_refused()
     }
 
+    /// Checks the founding of a stored group whenever a node joins it, so that an idle client's node does not
+    /// stay ready beside an empty copy. It runs until it is cancelled.
+    pub(super) async fn watch_founding(&self) {
+        let mut runs = BTreeSet::new();
+        loop {
+            self.members.newcomer(&mut runs).await;
+            if self.founding.is_on_disk() {
+                Box::pin(self.check_founding()).await;
+            }
+        }
+    }
+
+    /// Searches until a member serves, none is left, or the refusal counts, whose end the sender awaits.
+    async fn check_founding(&self) {
+        while !self.health.is_refused() && !self.members.peers().is_empty() {
+            // The pause also gathers the nodes that start together.
+            sleep(self.core.random().jittered(self.core.config().consensus().lease(), 0.5)).await;
+            match self.search(Vec::new(), |_| true).await {
+                Ok(_) => return self.health.on_success(),
+                Err(error @ ClientError::FoundedAnew) => self.health.on_failure(&error),
+                // An outage counts only once a call meets it.
+                Err(_) => {}
+            }
+        }
+    }
+
     /// Greets the source again, since its rollout may have ended. A failure shows at the next read.
     pub(super) async fn refresh_source(&self, known: &MemberContact) {
         let now = Instant::now();

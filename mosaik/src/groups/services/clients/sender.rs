@@ -1,6 +1,6 @@
 //! Moves a client's calls from its queue to the leader, and their outcomes back.
 //!
-//! The client opens its session at its first call, and sends nothing while it has no call.
+//! The client opens its session at its first call, and the sender is silent while it has no call.
 
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
@@ -91,6 +91,9 @@ pub(crate) fn start(
         session: Session::Closed,
         formats: Vec::new(),
     };
+
+    let watched = connection.clone();
+    core.tasks().spawn("groups.founding", async move { watched.watch_founding().await });
 
     let end = ClientEndGuard(core.clone());
     core.tasks().spawn("groups.client", async move {
