@@ -231,3 +231,22 @@ async fn status_names_a_member_that_lacks_the_storage_key_of_the_others() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_advises_no_recovery_from_a_reader() {
+    let (name, root) = (unique_name(), private_dir().unwrap());
+    let nodes = [
+        lone(&name).data_dir(root.path()).build().await.unwrap(),
+        lone(&name).build().await.unwrap(),
+    ];
+    discover_all(&nodes).await;
+    let _writer = Map::<u8, u8>::new(&nodes[0], "rates");
+    let reader = Map::<u8, u8>::reader(&nodes[1], "rates");
+    within(secs(60), "the reader", reader.when().online()).await;
+
+    nodes[0].leave().await;
+    within(secs(60), "its outage", reader.when().offline()).await;
+    let (_, status, _) = outcome(&mut observing(&name, &nodes[1], "status")).await;
+    assert_has(&status, &["only readers have a copy"]);
+    assert!(!status.contains("groups recover"), "{status}");
+}

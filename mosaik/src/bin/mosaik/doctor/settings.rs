@@ -465,7 +465,6 @@ impl SettingsCheck<'_> {
                 }
                 _ => format!("{name} accepts no commands; its nodes are {all}"),
             };
-            // Only a member that has a log can recover, and that lists its voters.
             let report =
                 group.reported_by.and_then(|peer| select::report(self.survey, &peer, group));
             let lacks_operators =
@@ -480,6 +479,10 @@ impl SettingsCheck<'_> {
             let quorum = report.map(|report| report.operation.quorum);
             let advice = if lacks_document {
                 "its nodes wait for the document of a policy; see `mosaik policy`"
+            } else if group.votes > 0 && !self.is_recoverable(group) {
+                "only readers have a copy, and no group goes on from that; start its members, on disk \
+                with their data directories, or restore a backup with --await-restore. To begin empty, \
+                restart the readers too"
             } else if group.votes > 0 && lacks_operators {
                 "start enough members for a quorum, and wait while they apply their logs; if they are \
                 gone for good, `mosaik groups recover` needs the tickets of the group's zone, since that \
@@ -518,6 +521,15 @@ impl SettingsCheck<'_> {
         }));
         findings.extend(results::check(self.observer, group));
         findings
+    }
+
+    /// Returns true if a member that is no reader has a log, and so lists its voters.
+    fn is_recoverable(&self, group: &GroupOverview) -> bool {
+        let mut reports = group
+            .members
+            .iter()
+            .filter_map(|member| select::report(self.survey, &member.peer, group));
+        reports.any(|report| !report.is_observer && !report.voters.is_empty())
     }
 
     /// Warns of the members that an online group goes on without, unless their node's readiness shows it.
