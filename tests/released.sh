@@ -70,6 +70,7 @@ edition.workspace = true
 
 [dependencies]
 mosaik = { path = "../$RELEASE/mosaik", default-features = false, features = ["jwt", "main", "prometheus"] }
+simulated-tee.path = "../$RELEASE/tests/simulated-tee"
 $(printf '%s.workspace = true\n' anyhow clap serde serde_json tokio)
 END
     cat >"$folder/service/examples/released-service.rs" <<END

@@ -2,9 +2,13 @@
 
 use mosaik::{
     Network,
-    collections::Topic,
-    groups::{Group, GroupKey, OnRivals, Outbox, Quorum},
-    tickets::{DryRun, Hs256, Jwt, SharedKey},
+    collections::{CollectionConfig, Topic},
+    groups::{Group, GroupKey, Keep, OnRivals, Outbox, Quorum},
+    tickets::{DryRun, Hs256, Jwt, SharedKey, Snp, TrustZone},
+};
+use simulated_tee::{
+    SimulatedMachine,
+    snp::{self, Guest},
 };
 
 pub const ISSUER: Hs256 = Hs256::new([7; 32]);
@@ -63,3 +67,32 @@ pub struct Office {
 
 #[mosaik::function("steps.ping", caller(require_ticket = staff()))]
 pub async fn ping() {}
+
+pub fn open_news(network: &Network) -> Topic<u8> {
+    Topic::new_with_config(
+        network,
+        "steps.news",
+        CollectionConfig::default().keep(Keep::Bytes(64 << 20)),
+    )
+}
+
+pub async fn attest(network: &Network) -> anyhow::Result<()> {
+    let guest = Guest::default();
+    let snp = Snp::new().require_measurement(guest.measurement).accept_root(snp::root())?;
+    let snp = snp.allow_unmeasured_image().allow_any_tcb().allow_missing_revocation_lists();
+    network.zones().define(TrustZone::new("vault").require(snp));
+    guest.host(network).attest_stored_key().install_own_ticket().await?;
+    Ok(())
+}
+
+#[mosaik::group_state("released-service::Vault", quorum = 3, zone = "vault", storage = "memory")]
+#[derive(Clone, Default)]
+pub struct Vault(u64);
+
+#[mosaik::group_state]
+impl Vault {
+    pub fn add(&mut self) -> u64 {
+        self.0 += 1;
+        self.0
+    }
+}

@@ -3,9 +3,13 @@
 
 use mosaik::{
     Network,
-    collections::Topic,
+    collections::{CollectionConfig, Topic},
     groups::{Group, GroupKey, Outbox},
-    tickets::{Hs256, Jwt, SharedKey},
+    tickets::{Hs256, Jwt, SharedKey, Snp, TrustZone},
+};
+use simulated_tee::{
+    SimulatedMachine,
+    snp::{self, Guest},
 };
 
 pub const ISSUER: Hs256 = Hs256::new([7; 32]);
@@ -63,3 +67,27 @@ pub struct Office {
 
 #[mosaik::function("steps.ping", require_ticket = staff())]
 pub async fn ping() {}
+
+pub fn open_news(network: &Network) -> Topic<u8> {
+    Topic::new_with_config(network, "steps.news", CollectionConfig::default())
+}
+
+pub async fn attest(network: &Network) -> anyhow::Result<()> {
+    let guest = Guest::default();
+    let snp = Snp::new().require_measurement(guest.measurement).accept_root(snp::root())?;
+    network.zones().define(TrustZone::new("vault").require(snp));
+    guest.host(network).install_own_ticket().await?;
+    Ok(())
+}
+
+#[mosaik::group_state(quorum = 3, zone = "vault")]
+#[derive(Clone, Default)]
+pub struct Vault(u64);
+
+#[mosaik::group_state]
+impl Vault {
+    pub fn add(&mut self) -> u64 {
+        self.0 += 1;
+        self.0
+    }
+}

@@ -12,18 +12,23 @@ use tokio::{
     time::sleep,
 };
 
-use super::declarations::{Cache, ISSUER, Mailer, Office, PurseCommand, join_purse, ping};
+use super::declarations::{
+    Cache, ISSUER, Mailer, Office, PurseCommand, Vault, attest, join_purse, open_news, ping,
+};
 
 const PEERS: usize = 2;
 
 pub async fn serve(network: &Network) -> Result<()> {
     let token = JwtTicketBuilder::new(ISSUER).audience("another service");
     network.discovery().add_ticket(token.build(&network.local().id()))?;
+    attest(network).await?;
 
     let purse = join_purse(network);
     let cache = Cache::writer(network);
     let mailer = network.join::<Mailer>();
     let office = Office::writer(network);
+    let news = open_news(network);
+    let vault = network.join::<Vault>();
     let list = List::<u8>::new(network, "steps.list");
     let _handler = ping::serve(network)?;
     let caller = ping::caller(network);
@@ -44,10 +49,13 @@ pub async fn serve(network: &Network) -> Result<()> {
         cache.writes().push_back(0).await?;
         office.orders().push(0).await?;
         list.push_back(0).await?;
+        news.push(0).await?;
         let mails = mailer.mail().await?;
+        let deposits = vault.add().await? as usize;
 
         let coins = purse.read(|purse| purse.0) as usize;
-        println!("{:?}", [coins, cache.writes().len(), mails, office.orders().len(), list.len()]);
+        let (writes, orders) = (cache.writes().len(), office.orders().len());
+        println!("{:?}", [coins, writes, mails, orders, list.len(), news.len(), deposits]);
     }
     Ok(())
 }

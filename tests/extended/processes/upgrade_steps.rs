@@ -33,7 +33,7 @@ fn write_everywhere(nodes: &mut [Process], writes: &mut usize) {
     for node in nodes {
         *writes += 1;
         node.send_line("write").unwrap();
-        assert_eq!(node.line_within(secs(30)), Some(format!("{:?}", [*writes; 5])));
+        assert_eq!(node.line_within(secs(30)), Some(format!("{:?}", [*writes; 7])));
     }
 }
 
