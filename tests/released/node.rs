@@ -19,6 +19,8 @@ use super::declarations::{
 const PEERS: usize = 2;
 
 pub async fn serve(network: &Network) -> Result<()> {
+    // The node would otherwise be ready before it has opened anything.
+    let opening = network.readiness().hold("it attests");
     let token = JwtTicketBuilder::new(ISSUER).audience("another service");
     network.discovery().add_ticket(token.build(&network.local().id()))?;
     attest(network).await?;
@@ -33,6 +35,7 @@ pub async fn serve(network: &Network) -> Result<()> {
     let _handler = ping::serve(network)?;
     let caller = ping::caller(network);
 
+    drop(opening);
     network.readiness().opened_all();
     network.readiness().wait().await?;
     println!("ready");
