@@ -1,6 +1,7 @@
 //! Large states: panics, slow clones, and the limit.
 
 use std::{
+    cell::Cell,
     collections::HashMap,
     sync::{
         Arc, Mutex,
@@ -422,6 +423,11 @@ async fn slow_clone_delays_neither_the_report_of_a_panic_nor_reads_and_is_report
 
 static DECODER_GATE: Mutex<()> = Mutex::new(());
 
+thread_local! {
+    /// True on the thread that closes [`DECODER_GATE`]. A checkpoint may copy the state there meanwhile.
+    static PASSES_GATE: Cell<bool> = const { Cell::new(false) };
+}
+
 /// Decoding it waits for [`DECODER_GATE`].
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(from = "u8", into = "u8")]
@@ -429,7 +435,9 @@ struct SlowDecode;
 
 impl From<u8> for SlowDecode {
     fn from(_: u8) -> Self {
-        drop(DECODER_GATE.lock());
+        if !PASSES_GATE.get() {
+            drop(DECODER_GATE.lock());
+        }
         Self
     }
 }
@@ -479,6 +487,7 @@ async fn rebuild_leaves_outboxes_in_the_status_and_weak_queries_their_timeout() 
     let before = outboxes().await;
     assert_eq!(before[0].len, 2);
 
+    PASSES_GATE.set(true);
     let gate = DECODER_GATE.lock().unwrap();
     assert!(bank.deposit(2).now_or_never().is_none());
     let total =
