@@ -158,7 +158,7 @@ fn new_hosts_found_no_empty_copy_while_the_old_are_down() {
 }
 
 #[test]
-#[should_panic = "an empty copy is led"]
+#[should_panic = "Refused(FoundedAnew)"]
 fn second_founding_of_a_shard_is_found() {
     let _fault = DeliberateFault::FoundsAgain.begin();
     new_hosts_found_no_empty_copy_while_the_old_are_down();
