@@ -291,10 +291,11 @@ fn reasons(action: &Action, before: &MembershipConfig) -> BTreeMap<MemberId, Mem
         Action::Transfer { .. } | Action::FinishJoint { .. } => BTreeMap::new(),
         Action::AddLearner { member, reason } => BTreeMap::from([(*member, (*reason).into())]),
         Action::SetVoters { voters, subjects, reason, .. } => {
-            // Voters other than the subjects change only as a consequence.
+            // Beside the subjects, a voter comes only as a replacement, and goes only if it leaves.
             let why = |member: &MemberId| match subjects.contains(member) {
                 true => (*reason).into(),
-                false => MembershipReason::Replacement,
+                false if voters.contains(member) => MembershipReason::Replacement,
+                false => MembershipReason::Left,
             };
             let changed = voters.symmetric_difference(&before.voters);
             changed.map(|member| (*member, why(member))).collect()
@@ -364,13 +365,17 @@ mod tests {
     }
 
     #[test]
-    fn voters_other_than_the_subjects_change_as_replacements() {
-        let voters = set(&[1, 2, 4]);
+    fn voters_other_than_the_subjects_replace_them_or_leave() {
+        let voters = set(&[1, 4]);
         let subjects = set(&[3]);
         let reason = Reason::Silent;
         let action = Action::SetVoters { voters, retain: false, subjects, reason };
         let reasons = reasons(&action, &members(&[1, 2, 3], &[4]));
-        let expected = [(3, MembershipReason::Silent), (4, MembershipReason::Replacement)];
+        let expected = [
+            (2, MembershipReason::Left),
+            (3, MembershipReason::Silent),
+            (4, MembershipReason::Replacement),
+        ];
         assert_eq!(reasons, expected.map(|(member, why)| (MemberId::from(member), why)).into());
     }
 

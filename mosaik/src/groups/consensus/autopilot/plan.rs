@@ -307,8 +307,30 @@ impl Autopilot {
         if counts(reason) {
             self.health.evicted(member, now);
         }
+        let voters = self.without_needed_leavers(view, voters, now);
         let subjects = BTreeSet::from([member]);
         Some(Action::SetVoters { voters, retain: false, subjects, reason })
+    }
+
+    /// Drops the followers that leave from a new voter set whose majority would need them, if the rest can
+    /// do without them. They may stop at any time, and no further change would commit then.
+    fn without_needed_leavers(
+        &self,
+        view: &AutopilotView,
+        voters: BTreeSet<MemberId>,
+        now: Instant,
+    ) -> BTreeSet<MemberId> {
+        let stays = |voter: &MemberId| *voter == view.me || !health::state(view, voter).leaving;
+        if is_majority(&voters, stays) {
+            return voters;
+        }
+
+        let staying = BTreeSet::from_iter(voters.iter().copied().filter(stays));
+        if self.is_enough(staying.len()) && self.is_safe(view, &staying, now) {
+            staying
+        } else {
+            voters
+        }
     }
 
     fn remove_learners(&mut self, view: &AutopilotView, now: Instant) -> Option<Action> {

@@ -93,6 +93,17 @@ fn a_silent_voter_is_removed_only_if_the_rest_is_a_quorum() {
 }
 
 #[test]
+fn leaving_voter_goes_with_the_silent_one_that_it_has_waited_for() {
+    let mut view = group(3, 0);
+    edit(&mut view, 2, |member| member.leaving = true);
+    edit(&mut view, 3, |member| member.acknowledged = Some(Duration::from_secs(60)));
+    assert_eq!(after(&mut pilot(None), &view, SOON), None);
+    let alone = BTreeSet::from([member(1, 1)]);
+    assert_eq!(voters(after(&mut pilot(None), &view, LATER)), (alone, Reason::Silent));
+    assert_eq!(after(&mut pilot(Some(3)), &view, LATER), None);
+}
+
+#[test]
 fn strict_never_goes_below_n_and_defers_the_removal() {
     let mut view = group(3, 0);
     edit(&mut view, 3, |member| member.evict = true);
