@@ -1,5 +1,10 @@
 //! The names, limits and content of the files in a local directory, on every system.
 
+use std::{
+    fs::File,
+    io::{self, Read},
+};
+
 use crate::{
     discovery::{
         credential::MAX_TICKETS_BYTES,
@@ -52,15 +57,50 @@ pub(super) fn lock_name(peer: &PeerId) -> String {
     format!("{peer}{LOCK}")
 }
 
-/// Verifies the content of a peer's record file, and counts a refusal.
-pub(super) fn decode_entry(
-    bytes: &[u8],
+/// Reads an open record file.
+pub(super) fn read_entry(file: File) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    file.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes)?;
+    if bytes.len() > MAX_FILE_BYTES {
+        return Err(io::ErrorKind::FileTooLarge.into());
+    }
+    Ok(bytes)
+}
+
+/// Returns the verified record in a peer's file, if `is_alive` says that the peer runs. Counts a refusal.
+pub(super) fn living_entry(
+    file: io::Result<File>,
     peer: &PeerId,
     shared: &DiscoveryState,
+    is_alive: impl FnOnce() -> bool,
 ) -> Option<SignedPeerEntry> {
-    let entry = schema::decode_prefix::<RawEntry>(bytes)
+    let bytes = match file.and_then(read_entry) {
+        Ok(bytes) => bytes,
+        Err(error) => {
+            report_unread(peer, shared, &error);
+            return None;
+        }
+    };
+    if !is_alive() {
+        return None;
+    }
+
+    let entry = schema::decode_prefix::<RawEntry>(&bytes)
         .map_err(|_| Refusal::Malformed)
         .and_then(|raw| shared.verify(raw))
         .and_then(|entry| if entry.id() == peer { Ok(entry) } else { Err(Refusal::Forged) });
     shared.counted(entry).ok()
+}
+
+/// Logs why a peer's file was not read. Counts a refusal if no node wrote it: a link, a pipe, another user's
+/// file or an oversized one.
+pub(super) fn report_unread(peer: &PeerId, shared: &DiscoveryState, error: &io::Error) {
+    match error.kind() {
+        // The peer has left, or was never here.
+        io::ErrorKind::NotFound => return,
+        io::ErrorKind::FileTooLarge => shared.refusals().count(Refusal::Oversized),
+        io::ErrorKind::PermissionDenied => shared.refusals().count(Refusal::Malformed),
+        _ => {}
+    }
+    tracing::debug!(peer = %peer.fmt_short(), %error, "a file in the local directory was not read");
 }

@@ -6,7 +6,7 @@
 
 use std::{
     fs::{self, File, TryLockError},
-    io::{self, Read},
+    io,
     path::{Path, PathBuf},
     sync::OnceLock,
     thread,
@@ -14,8 +14,8 @@ use std::{
 };
 
 use super::files::{
-    LOCK_TRIES, MAX_FILE_BYTES, MAX_FILES, RegistrationStatus, decode_entry, entry_name, lock_name,
-    peer_of_entry,
+    LOCK_TRIES, MAX_FILES, RegistrationStatus, entry_name, living_entry, lock_name, peer_of_entry,
+    read_entry, report_unread,
 };
 use crate::{
     discovery::{entry::SignedPeerEntry, shared::DiscoveryState},
@@ -60,7 +60,7 @@ impl PortableRegistration {
         }
 
         let bytes = postcard::to_vec(&entry.to_raw_with_tickets()).map_err(io::Error::other)?;
-        if self.read(&self.me).ok().as_ref() != Some(&bytes) {
+        if self.open_entry(&self.me).and_then(read_entry).ok().as_ref() != Some(&bytes) {
             let temporary = self.path.join(format!("{}.tmp", self.me));
             fs::write(&temporary, bytes)?;
             fs::rename(temporary, self.path.join(entry_name(&self.me)))?;
@@ -85,11 +85,7 @@ impl PortableRegistration {
             return None;
         }
 
-        let bytes = self.read(peer).ok()?;
-        if !self.is_alive(peer) {
-            return None;
-        }
-        decode_entry(&bytes, peer, shared)
+        living_entry(self.open_entry(peer), peer, shared, || self.is_alive(peer, shared))
     }
 
     /// Knows of no death: without a boot id, a free lock may be that of another machine.
@@ -128,8 +124,14 @@ impl PortableRegistration {
     }
 
     /// Returns true if the peer holds its lock. Otherwise removes its files, under that lock.
-    fn is_alive(&self, peer: &PeerId) -> bool {
-        let Ok(lock) = File::open(self.path.join(lock_name(peer))) else { return false };
+    fn is_alive(&self, peer: &PeerId, shared: &DiscoveryState) -> bool {
+        let lock = match File::open(self.path.join(lock_name(peer))) {
+            Ok(lock) => lock,
+            Err(error) => {
+                report_unread(peer, shared, &error);
+                return false;
+            }
+        };
         if lock.try_lock_shared().is_err() {
             return true;
         }
@@ -138,12 +140,8 @@ impl PortableRegistration {
         false
     }
 
-    /// Reads a record file. A larger one than the limit is cut off, and so fails its verification.
-    fn read(&self, peer: &PeerId) -> io::Result<Vec<u8>> {
-        let mut bytes = Vec::new();
-        let file = File::open(self.path.join(entry_name(peer)))?;
-        file.take(MAX_FILE_BYTES as u64).read_to_end(&mut bytes)?;
-        Ok(bytes)
+    fn open_entry(&self, peer: &PeerId) -> io::Result<File> {
+        File::open(self.path.join(entry_name(peer)))
     }
 
     fn remove_files_of(&self, peer: &PeerId) {
@@ -161,7 +159,10 @@ mod tests {
 
     use super::*;
     use crate::{
-        discovery::{config::Config, version::micros},
+        discovery::{
+            config::Config, refusal::Refusal, sources::local::files::MAX_FILE_BYTES,
+            version::micros,
+        },
         system::clock::Clock,
     };
 
@@ -195,6 +196,16 @@ mod tests {
         assert_eq!(own.entries(&shared).unwrap().len(), 0);
         assert_eq!((own.died(&dead.me()), own.registered_peers()), (None, Vec::new()));
         assert_eq!(fs::read_dir(own.path()).unwrap().count(), 2);
+    }
+
+    #[test]
+    fn oversized_record_is_counted() {
+        let base = tempfile::tempdir().unwrap();
+        let [(shared, own), (peer, _)] = [1, 2].map(|seed| node(seed, base.path()));
+        fs::write(own.path().join(entry_name(&peer.me())), vec![0; MAX_FILE_BYTES + 1]).unwrap();
+
+        assert_eq!(own.entries(&shared).unwrap().len(), 0);
+        assert_eq!(shared.refusals().of(Refusal::Oversized), 1);
     }
 
     #[test]

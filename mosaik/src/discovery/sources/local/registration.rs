@@ -8,7 +8,7 @@
 
 use std::{
     fs::{File, FileTimes},
-    io::{self, Read, Write},
+    io::{self, Write},
     os::fd::OwnedFd,
     path::{Path, PathBuf},
     sync::OnceLock,
@@ -29,15 +29,14 @@ use rustix::{
 
 use super::{
     files::{
-        LOCK, LOCK_TRIES, MAX_FILE_BYTES, MAX_FILES, RegistrationStatus, decode_entry, entry_name,
-        lock_name, peer_of_entry, peer_of_file,
+        LOCK, LOCK_TRIES, MAX_FILES, RegistrationStatus, entry_name, living_entry, lock_name,
+        peer_of_entry, peer_of_file, read_entry, report_unread,
     },
     tombstone,
 };
 use crate::{
     discovery::{
         entry::{RawEntry, SignedPeerEntry},
-        refusal::Refusal,
         shared::DiscoveryState,
     },
     id::PeerId,
@@ -121,7 +120,7 @@ impl LocalRegistration {
             let published = self.published.lock();
             published.as_ref() == Some(entry.address())
         };
-        match self.open_file(&entry_name(&self.me), OFlags::RDONLY) {
+        match self.open_entry(&self.me) {
             Ok(file) if is_published => self.touch(lock, &file)?,
             _ => self.publish(entry)?,
         }
@@ -187,19 +186,7 @@ impl LocalRegistration {
             return None;
         }
 
-        let bytes = match self.read(&entry_name(peer)) {
-            Ok(bytes) => bytes?,
-            Err(error) => {
-                tracing::debug!(peer = %peer.fmt_short(), %error, "an entry in the local directory was not read");
-                count(shared, &error);
-                return None;
-            }
-        };
-        if !self.is_alive(peer, shared) {
-            return None;
-        }
-
-        decode_entry(&bytes, peer, shared)
+        living_entry(self.open_entry(peer), peer, shared, || self.is_alive(peer, shared))
     }
 
     /// Returns the start of a node's last run if it died here, in microseconds since 1970.
@@ -241,7 +228,7 @@ impl LocalRegistration {
 
     /// Returns the start of the run that wrote a peer's record.
     fn start_of(&self, peer: &PeerId, shared: &DiscoveryState) -> Option<u64> {
-        let Ok(Some(bytes)) = self.read(&entry_name(peer)) else { return None };
+        let bytes = self.open_entry(peer).and_then(read_entry).ok()?;
         let entry = shared.verify(schema::decode_prefix::<RawEntry>(&bytes).ok()?).ok()?;
         (entry.id() == peer).then(|| entry.update_version().start())
     }
@@ -256,7 +243,7 @@ impl LocalRegistration {
                 return false;
             }
             Err(error) => {
-                count(shared, &error);
+                report_unread(peer, shared, &error);
                 return false;
             }
         };
@@ -320,25 +307,22 @@ impl LocalRegistration {
         Ok(())
     }
 
-    fn read(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
-        let file = match self.open_file(name, OFlags::RDONLY) {
-            Ok(file) => file,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(error),
-        };
-
-        let mut bytes = Vec::new();
-        file.take(MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes)?;
-        if bytes.len() > MAX_FILE_BYTES {
-            return Err(io::ErrorKind::FileTooLarge.into());
-        }
-        Ok(Some(bytes))
+    fn open_entry(&self, peer: &PeerId) -> io::Result<File> {
+        self.open_file(&entry_name(peer), OFlags::RDONLY)
     }
 
     /// Opens a regular file of this user; never a link, a device or a pipe.
     fn open_file(&self, name: &str, flags: OFlags) -> io::Result<File> {
         let flags = flags | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
-        let file = openat(&self.directory, name, flags, PRIVATE_FILE)?;
+        let file = match openat(&self.directory, name, flags, PRIVATE_FILE) {
+            Err(Errno::LOOP) => {
+                return Err(io::Error::new(
+                    io::ErrorKind::PermissionDenied,
+                    "a link is not followed",
+                ));
+            }
+            opened => opened?,
+        };
         let stat = fstat(&file)?;
         let is_file = FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile;
         if !is_file || stat.st_uid != geteuid().as_raw() {
@@ -368,18 +352,6 @@ impl LocalRegistration {
 impl Drop for LocalRegistration {
     fn drop(&mut self) {
         self.leave();
-    }
-}
-
-/// Counts a refusal for a file that no node wrote: a link, a pipe, another user's file or an
-/// oversized one.
-fn count(shared: &DiscoveryState, error: &io::Error) {
-    let is_link = error.raw_os_error() == Some(Errno::LOOP.raw_os_error());
-    match error.kind() {
-        io::ErrorKind::FileTooLarge => shared.refusals().count(Refusal::Oversized),
-        io::ErrorKind::PermissionDenied => shared.refusals().count(Refusal::Malformed),
-        _ if is_link => shared.refusals().count(Refusal::Malformed),
-        _ => {}
     }
 }
 
