@@ -37,33 +37,29 @@ async fn both_ends_of_a_stream_are_counted_where_they_are() {
     })
     .await;
     for (name, value) in [
-        ("mosaik_streams_producer_items_sent", 100),
-        ("mosaik_streams_producer_items_dropped", 0),
-        ("mosaik_streams_producer_bytes_sent", 100),
+        ("mosaik_streams_producer_items_sent_total", 100),
+        ("mosaik_streams_producer_items_dropped_total", 0),
+        ("mosaik_streams_producer_bytes_sent_total", 100),
         ("mosaik_streams_producer_consumers", 1),
-        ("mosaik_streams_producer_consumers_accepted", 1),
+        ("mosaik_streams_producer_consumers_accepted_total", 1),
         ("mosaik_streams_consumers_active", 1),
         ("mosaik_streams_consumer_producers", 1),
-        ("mosaik_streams_consumer_items_received", 100),
-        ("mosaik_streams_consumer_bytes_received", 100),
+        ("mosaik_streams_consumer_items_received_total", 100),
+        ("mosaik_streams_consumer_bytes_received_total", 100),
         ("mosaik_streams_bytes_total", 200),
     ] {
         assert_eq!(scrape.value(&a, name, &labels), Some(value), "{name} in\n{}", scrape.0);
     }
-    for name in ["mosaik_streams_producer_items_sent", "mosaik_streams_consumer_items_received"] {
-        let total = scrape.value(&a, &format!("{name}_total"), &labels);
-        assert_eq!(total, Some(100), "{name}_total in\n{}", scrape.0);
-    }
     for (name, least) in [
         ("mosaik_streams_producers_active", 1),
-        ("mosaik_streams_connections_accepted", 1),
+        ("mosaik_streams_connections_accepted_total", 1),
         ("mosaik_discovery_catalog_size", 2),
-        ("mosaik_discovery_catalog_syncs", 2),
-        ("mosaik_discovery_peers_discovered", 2),
+        ("mosaik_discovery_catalog_syncs_total", 2),
+        ("mosaik_discovery_peers_discovered_total", 2),
         // A control and a bulk connection, counted by both.
-        ("mosaik_network_connections_opened", 4),
-        ("mosaik_network_egress_bytes", 1000),
-        ("mosaik_network_ingress_bytes", 1000),
+        ("mosaik_network_connections_opened_total", 4),
+        ("mosaik_network_egress_bytes_total", 1000),
+        ("mosaik_network_ingress_bytes_total", 1000),
     ] {
         let value = scrape.value(&a, name, &[]);
         assert!(value >= Some(least), "{name} is {value:?} in\n{}", scrape.0);
@@ -76,9 +72,9 @@ async fn both_ends_of_a_stream_are_counted_where_they_are() {
             && scrape.value(&a, "mosaik_discovery_catalog_size", &[]) == Some(0)
     })
     .await;
-    let total = scrape.value(&a, "mosaik_streams_consumer_items_received", &labels);
+    let total = scrape.value(&a, "mosaik_streams_consumer_items_received_total", &labels);
     assert_eq!(total, Some(100), "counters stay");
-    assert!(scrape.value(&a, "mosaik_discovery_peers_departed", &[]) >= Some(1));
+    assert!(scrape.value(&a, "mosaik_discovery_peers_departed_total", &[]) >= Some(1));
 }
 
 #[tokio::test]
@@ -95,11 +91,11 @@ async fn gaps_are_counted_at_the_consumer() {
     let stream = StreamId::from(STREAM).short().to_string();
     let labels = [("stream", stream.as_str()), ("intent", STREAM)];
     let scrape = scrape_until(address(&node), "the missed items", |scrape| {
-        let missed = scrape.value(&node, "mosaik_streams_consumer_items_missed", &labels);
+        let missed = scrape.value(&node, "mosaik_streams_consumer_items_missed_total", &labels);
         missed == Some(consumer.missed())
     })
     .await;
-    assert!(scrape.value(&node, "mosaik_streams_consumer_gaps", &labels) >= Some(1));
+    assert!(scrape.value(&node, "mosaik_streams_consumer_gaps_total", &labels) >= Some(1));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -111,10 +107,10 @@ async fn refusals_are_counted_by_reason() {
     let [a, b, c] = &nodes;
     let foreign = [("reason", "different_network")];
     let before = scrape_until(address(a), "published", |scrape| {
-        scrape.value(a, "mosaik_discovery_refusals", &[("reason", "forged")]) == Some(0)
+        scrape.value(a, "mosaik_discovery_refusals_total", &[("reason", "forged")]) == Some(0)
     })
     .await;
-    let refused = before.value(a, "mosaik_network_connections_refused", &foreign);
+    let refused = before.value(a, "mosaik_network_connections_refused_total", &foreign);
     assert_eq!(refused, None, "there is no such series yet");
     let producer = a.streams().producer::<u64>().with_stream_id(STREAM).with_max_consumers(1);
     let producer = producer.build().unwrap();
@@ -131,11 +127,12 @@ async fn refusals_are_counted_by_reason() {
     let reason = ("reason", "no_capacity");
     scrape_until(address(a), "refused", |scrape| {
         let of_stream = [("stream", stream.as_str()), ("intent", STREAM), reason];
-        scrape.value(a, "mosaik_streams_producer_consumers_rejected", &of_stream) >= Some(1)
-            && scrape.value(a, "mosaik_streams_connections_rejected", &[reason]) >= Some(1)
-            && scrape.value(a, "mosaik_network_connections_refused", &foreign) >= Some(1)
-            && scrape.value(a, "mosaik_tickets_refused", &[("reason", "missing")]) >= Some(1)
-            && scrape.value(a, "mosaik_discovery_refusals", &[("reason", "forged")]) == Some(0)
+        scrape.value(a, "mosaik_streams_producer_consumers_rejected_total", &of_stream) >= Some(1)
+            && scrape.value(a, "mosaik_streams_connections_rejected_total", &[reason]) >= Some(1)
+            && scrape.value(a, "mosaik_network_connections_refused_total", &foreign) >= Some(1)
+            && scrape.value(a, "mosaik_tickets_refused_total", &[("reason", "missing")]) >= Some(1)
+            && scrape.value(a, "mosaik_discovery_refusals_total", &[("reason", "forged")])
+                == Some(0)
     })
     .await;
 }
@@ -189,13 +186,13 @@ async fn a_group_is_counted_by_each_of_its_members() {
     // Each is counted by a task of its own.
     scrape_until(address(&nodes[0]), "all counts", |scrape| {
         let counts = [
-            ("mosaik_groups_raft_elections", 3),
+            ("mosaik_groups_raft_elections_total", 3),
             ("mosaik_groups_raft_term", 3),
-            ("mosaik_groups_raft_leader_changes", 3),
-            ("mosaik_groups_bonds_messages_sent", 6),
-            ("mosaik_groups_bonds_messages_received", 6),
-            ("mosaik_groups_bonds_bytes_sent", 100),
-            ("mosaik_groups_bonds_bytes_received", 100),
+            ("mosaik_groups_raft_leader_changes_total", 3),
+            ("mosaik_groups_bonds_messages_sent_total", 6),
+            ("mosaik_groups_bonds_messages_received_total", 6),
+            ("mosaik_groups_bonds_bytes_sent_total", 100),
+            ("mosaik_groups_bonds_bytes_received_total", 100),
         ];
         counts.iter().all(|(name, least)| scrape.value(&nodes[0], name, &labels) >= Some(*least))
     })
@@ -205,7 +202,7 @@ async fn a_group_is_counted_by_each_of_its_members() {
     within(secs(20), "the group", joined.when().online()).await;
     let of_reason = [labels[0], labels[1], ("reason", "joined")];
     scrape_until(address(&nodes[0]), "the change", |scrape| {
-        let changes = "mosaik_groups_raft_committee_changes";
+        let changes = "mosaik_groups_raft_committee_changes_total";
         scrape.value(&nodes[0], changes, &of_reason) == Some(1)
     })
     .await;
@@ -238,7 +235,7 @@ async fn declassified_values_are_counted() {
         assert_eq!(zone.seal(number).declassify("a test"), number);
     }
     scrape_until(address(&node), "counted", |scrape| {
-        scrape.value(&node, "mosaik_zones_declassified", &[]) == Some(3)
+        scrape.value(&node, "mosaik_zones_declassified_total", &[]) == Some(3)
     })
     .await;
 }
