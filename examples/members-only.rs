@@ -6,13 +6,14 @@
 use std::time::Duration;
 
 use anyhow::ensure;
+use mosaik::jiff::SignedDuration;
 use mosaik::{
     Network,
     collections::{CollectionConfig, Map},
     discovery::Discovery,
     futures::StreamExt,
     streams::Producer,
-    tickets::{ChronoDuration, EdDsaSigningKey, Jwt, JwtTicketBuilder, Ticket},
+    tickets::{EdDsaSigningKey, Jwt, JwtTicketBuilder, Ticket},
 };
 use tokio::time::{Instant, sleep, timeout};
 
@@ -27,7 +28,7 @@ async fn main(network: Network) -> anyhow::Result<()> {
     let members = Jwt::with_key(key.verifying_key()).allow_issuer("office");
     let office = JwtTicketBuilder::new(key).issuer("office");
     let ticket = |node: &Network, seconds: i64| {
-        office.clone().expires_in(ChronoDuration::seconds(seconds)).build(&node.local().id())
+        office.clone().expires_in(SignedDuration::from_secs(seconds)).build(&node.local().id())
     };
 
     // The members of a collection validate each other, so the writer needs a ticket too.

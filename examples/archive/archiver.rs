@@ -61,7 +61,7 @@ async fn connect(url: &str) -> Result<Client> {
 /// An offset names one item for ever, so the primary key ignores a repeated one.
 async fn insert(database: &Client, batch: &[Delivery<Deposit>]) -> Result<()> {
     let column = |value: fn(&Delivery<Deposit>) -> i64| Vec::from_iter(batch.iter().map(value));
-    let times = column(|deposit| deposit.offset().timestamp().timestamp_micros());
+    let times = column(|deposit| deposit.offset().timestamp().as_microsecond());
     let sequences = column(|deposit| deposit.offset().sequence().cast_signed());
     let accounts = column(|deposit| deposit.account.into());
     let amounts = column(|deposit| deposit.amount.into());

@@ -1,7 +1,7 @@
 //! The shop's replicated state.
 
-use chrono::{DateTime, TimeDelta, Utc};
 use mosaik::groups::{ApplyContext, Offset, Outbox};
+use mosaik::jiff::{SignedDuration, Timestamp};
 use mosaik::{imbl::OrdMap, primitives::json::Json};
 use rust_decimal::Decimal;
 use uuid::Uuid;
@@ -35,7 +35,7 @@ pub struct Order {
 pub struct Shop {
     seats: OrdMap<u32, Seat>,
     orders: OrdMap<u32, Order>,
-    holds: mosaik::imbl::OrdSet<(DateTime<Utc>, u32)>,
+    holds: mosaik::imbl::OrdSet<(Timestamp, u32)>,
     #[outbox(keep = 100_000)]
     changes: Outbox<Seat>,
     #[outbox(until_done = "mailer")]
@@ -74,10 +74,10 @@ impl Shop {
     }
 
     /// Keeps a free seat for the buyer, and returns the deadline.
-    pub fn hold(&mut self, choice: Choice, ctx: &ApplyContext) -> Option<DateTime<Utc>> {
+    pub fn hold(&mut self, choice: Choice, ctx: &ApplyContext) -> Option<Timestamp> {
         let seat = self.seats.get(&choice.seat).filter(|seat| seat.buyer.is_none())?;
         self.store(Seat { buyer: Some(choice.buyer), ..*seat });
-        let deadline = ctx.timestamp() + TimeDelta::seconds(20);
+        let deadline = ctx.timestamp() + SignedDuration::from_secs(20);
         self.holds.insert((deadline, choice.seat));
         Some(deadline)
     }

@@ -3,10 +3,11 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::Context;
+use mosaik::jiff::SignedDuration;
 use mosaik::{
     Network, PeerId,
     functions::{CallError, Handler, Preference},
-    tickets::{ChronoDuration, Hs256, Jwt, JwtTicketBuilder},
+    tickets::{Hs256, Jwt, JwtTicketBuilder},
 };
 use tokio::sync::mpsc;
 
@@ -51,7 +52,7 @@ pub async fn run(network: &Network, mut orders: mpsc::Receiver<Order>) -> anyhow
             }
             Order::CallSafe => Report::CalledSafe(call_safe(network).await?).send(),
             Order::AddTicket => {
-                let office = JwtTicketBuilder::new(key()).expires_in(ChronoDuration::minutes(5));
+                let office = JwtTicketBuilder::new(key()).expires_in(SignedDuration::from_mins(5));
                 network.discovery().replace_ticket(office.build(&me))?;
             }
             Order::RemoveTicket => network.discovery().remove_tickets_of(Jwt::CLASS),

@@ -124,7 +124,7 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 ///
 /// | Attribute | Meaning |
 /// |---|---|
-/// | `#[timer(at = self.next_deadline())]` on a private method | the leader runs it as a command when that `Option<DateTime<Utc>>` is due |
+/// | `#[timer(at = self.next_deadline())]` on a private method | the leader runs it as a command when that `Option<Timestamp>` is due |
 /// | `#[timer(every = "1h")]` | the same, once in each period |
 /// | `#[require_ticket(validator)]` on a command | the leader refuses callers without such a ticket |
 /// | `#[key(player)]` on a command or query, with `shards` | that parameter chooses the shard |

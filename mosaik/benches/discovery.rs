@@ -14,8 +14,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use chrono::Utc;
 use figures::{Figures, Goal, Unit};
+use jiff::Timestamp;
 use mosaik::{
     Network, UniqueId,
     discovery::{Catalog, Config, ConfigBuilder, made_up_entries},
@@ -179,7 +179,7 @@ impl Catalogs {
         // They would purge those who do not exist.
         let patient = || alone().with_purge_after(Duration::from_secs(24 * 60 * 60));
         let nodes = [node(name, patient()).await, node(name, patient()).await];
-        for entry in made_up_entries(name, PEERS, Utc::now()) {
+        for entry in made_up_entries(name, PEERS, Timestamp::now()) {
             assert!(nodes[0].discovery().feed(entry.clone()) && nodes[1].discovery().feed(entry));
         }
         let synced = nodes[0].discovery().sync_with(nodes[1].local().addr()).await;
@@ -286,7 +286,7 @@ async fn idle<T>(make: impl AsyncFn() -> T) -> u64 {
 async fn with_records() -> u64 {
     let name = UniqueId::random();
     let node = node(name, alone().with_purge_after(Duration::from_secs(24 * 60 * 60))).await;
-    for entry in made_up_entries(name, PEERS, Utc::now()) {
+    for entry in made_up_entries(name, PEERS, Timestamp::now()) {
         assert!(node.discovery().feed(entry));
     }
     sleep(CALM).await;

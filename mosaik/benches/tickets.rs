@@ -6,10 +6,11 @@ mod figures;
 use std::time::{Duration, Instant};
 
 use figures::{Figures, Goal, Unit, median};
+use jiff::SignedDuration;
 use mosaik::{
     SecretKey,
     discovery::PeerEntry,
-    tickets::{ChronoDuration, Es256SigningKey, Jwt, JwtTicketBuilder},
+    tickets::{Es256SigningKey, Jwt, JwtTicketBuilder},
 };
 
 const PEERS: u32 = 10_000;
@@ -48,7 +49,8 @@ async fn main() {
     let mut figures = Figures::from_args("tickets");
     let key = Es256SigningKey::random();
     let jwt = Jwt::with_key(key.verifying_key()).allow_issuer("office");
-    let office = JwtTicketBuilder::new(key).issuer("office").expires_in(ChronoDuration::days(1));
+    let office =
+        JwtTicketBuilder::new(key).issuer("office").expires_in(SignedDuration::from_hours(24));
     let peers = peers(&office);
     assert!(peers.iter().all(|peer| peer.validate_ticket(&jwt).is_ok()));
     figures

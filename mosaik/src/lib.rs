@@ -97,6 +97,7 @@ pub use futures;
 pub use imbl;
 pub use iroh;
 pub use iroh::{SecretKey, Signature};
+pub use jiff;
 pub use metrics;
 
 // Only the command uses these, and cargo would warn of them in a build without it.

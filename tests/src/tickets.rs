@@ -1,10 +1,11 @@
 //! Tickets that name their holder, and their validator.
 
+use mosaik::jiff::SignedDuration;
 use mosaik::{
     Network, PeerId, UniqueId,
     discovery::PeerEntry,
     primitives::encoding,
-    tickets::{ChronoDuration, Expiration, InvalidTicket, Ticket, TicketClass, TicketValidator},
+    tickets::{Expiration, InvalidTicket, Ticket, TicketClass, TicketValidator},
     unique_id,
 };
 
@@ -53,5 +54,5 @@ pub fn large_ticket(node: &Network, class: TicketClass, until: Expiration) -> Ti
 
 /// An expiration this far from now.
 pub fn in_secs(seconds: i64) -> Expiration {
-    Expiration::after(ChronoDuration::seconds(seconds))
+    Expiration::after(SignedDuration::from_secs(seconds))
 }

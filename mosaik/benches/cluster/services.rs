@@ -5,8 +5,8 @@ use std::{
     time::{Duration, Instant},
 };
 
-use chrono::{DateTime, Utc};
 use futures::{FutureExt, StreamExt, future::join_all};
+use jiff::Timestamp;
 use mosaik::{
     Bytes,
     collections::{Cell, CollectionConfig, Locks, Topic},
@@ -21,7 +21,7 @@ use crate::figures::{Figures, Goal, Unit, quantile_of};
 struct Service {
     #[outbox(keep = 10_000)]
     items: Outbox<Bytes>,
-    deadline: Option<DateTime<Utc>>,
+    deadline: Option<Timestamp>,
 }
 
 #[mosaik::group_state]
@@ -32,7 +32,7 @@ impl Service {
         }
     }
 
-    pub fn set_deadline(&mut self, deadline: DateTime<Utc>) {
+    pub fn set_deadline(&mut self, deadline: Timestamp) {
         self.deadline = Some(deadline);
     }
 
@@ -96,11 +96,14 @@ async fn state_machine(figures: &mut Figures) {
     let lateness = async |span: Duration| {
         let (mut times, step) = (Vec::new(), Duration::from_millis(5));
         for _ in 0..span.div_duration_f64(step) as usize {
-            let deadline = Utc::now() + step;
+            let deadline = Timestamp::now() + step;
             leader.set_deadline(deadline).await.expect("set");
             let mut deadlines = leader.watch(|service| service.deadline);
             while deadlines.next().await.flatten().is_some() {}
-            times.push((Utc::now() - deadline).to_std().expect("it is not early"));
+            times.push(
+                Duration::try_from(Timestamp::now().duration_since(deadline))
+                    .expect("it is not early"),
+            );
         }
         [quantile_of(times, 0.99)]
     };

@@ -276,7 +276,7 @@ fn own_member(view: &NetworkView, group: &GroupOverview) -> Option<PeerId> {
 }
 
 fn item_json(producer: PeerId, value: &DynamicValue) -> Value {
-    let time_ms = crate::system::clock::now().timestamp_millis();
+    let time_ms = crate::system::clock::now().as_millisecond();
     json!({ "producer": producer, "time_ms": time_ms, "text": text(value) })
 }
 

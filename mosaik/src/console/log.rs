@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chrono::{DateTime, Utc};
 use imbl::{OrdSet, Vector};
+use jiff::Timestamp;
 use serde::Serialize;
 
 use crate::{
@@ -38,9 +38,9 @@ impl EventLog {
         self.events.iter().filter(|event| event.seq > seq).collect()
     }
 
-    fn add(&mut self, date: DateTime<Utc>, kind: &'static str, text: String) {
+    fn add(&mut self, date: Timestamp, kind: &'static str, text: String) {
         // Numbers begin at the date, so that they also grow for a page that outlives this node.
-        let time_ms = date.timestamp_millis();
+        let time_ms = date.as_millisecond();
         let seq = self.events.back().map_or(time_ms.unsigned_abs() * 1000, |last| last.seq + 1);
         self.events.push_back(LoggedEvent { seq, time_ms, kind, text });
         if self.events.len() > MAX_EVENTS {
@@ -93,12 +93,7 @@ impl EventLog {
     }
 
     /// Logs a peer that has stopped responding, or responds again.
-    pub(super) fn peer_responded(
-        &mut self,
-        peer: &PeerEntry,
-        is_silent: bool,
-        date: DateTime<Utc>,
-    ) {
+    pub(super) fn peer_responded(&mut self, peer: &PeerEntry, is_silent: bool, date: Timestamp) {
         let name = || peer_name(peer.id(), peer.label("name"));
         if is_silent && self.silent.insert(*peer.id()).is_none() {
             self.add(
@@ -112,7 +107,7 @@ impl EventLog {
     }
 
     /// Logs the differences between two updates.
-    pub(super) fn compare(&mut self, before: &Overview, now: &Overview, date: DateTime<Utc>) {
+    pub(super) fn compare(&mut self, before: &Overview, now: &Overview, date: Timestamp) {
         let earlier = declared(before);
         let present = declared(now);
         let ids: BTreeSet<_> = earlier.keys().chain(present.keys()).collect();
@@ -138,7 +133,7 @@ impl EventLog {
         earlier: Option<&GroupOverview>,
         group: &GroupOverview,
         now: &Overview,
-        date: DateTime<Utc>,
+        date: Timestamp,
     ) {
         let title = format!("{} {}", group.kind, name(&group.id, group.name.as_deref()));
         for peer in failed(group) {

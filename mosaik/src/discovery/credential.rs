@@ -3,7 +3,7 @@
 use std::{fmt, time::Duration};
 
 use bytes::Bytes;
-use chrono::{DateTime, TimeDelta, Utc};
+use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -119,7 +119,7 @@ impl TicketDigest {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Expiration {
     /// Valid until just before this date.
-    At(DateTime<Utc>),
+    At(#[serde(with = "crate::schema::date")] Timestamp),
     /// Never expires.
     Never,
 }
@@ -134,26 +134,19 @@ impl Expiration {
     /// Returns an expiration in the past.
     #[must_use]
     pub const fn already_expired() -> Self {
-        Self::At(DateTime::UNIX_EPOCH)
+        Self::At(Timestamp::UNIX_EPOCH)
     }
 
     /// Expires `span` from now, clamped to the range of representable dates.
     #[must_use]
-    pub fn after(span: impl Into<TimeDelta>) -> Self {
-        let span = span.into();
-        let beyond = if span < TimeDelta::zero() {
-            DateTime::<Utc>::MIN_UTC
-        } else {
-            DateTime::<Utc>::MAX_UTC
-        };
-        Self::At(clock::now().checked_add_signed(span).unwrap_or(beyond))
+    pub fn after(span: SignedDuration) -> Self {
+        Self::At(clock::after(clock::now(), span))
     }
 
     /// Expires `hours` hours from now.
     #[must_use]
     pub fn in_n_hours(hours: i64) -> Self {
-        let cut = if hours < 0 { TimeDelta::MIN } else { TimeDelta::MAX };
-        Self::after(TimeDelta::try_hours(hours).unwrap_or(cut))
+        Self::after(SignedDuration::from_secs(hours.saturating_mul(3600)))
     }
 
     /// Expires in one hour.
@@ -192,20 +185,20 @@ impl Expiration {
         self.remaining_at(clock::now())
     }
 
-    pub(crate) fn is_expired_at(&self, now: DateTime<Utc>) -> bool {
+    pub(crate) fn is_expired_at(&self, now: Timestamp) -> bool {
         matches!(self, Self::At(date) if *date <= now)
     }
 
-    pub(crate) fn remaining_at(&self, now: DateTime<Utc>) -> Option<Duration> {
+    pub(crate) fn remaining_at(&self, now: Timestamp) -> Option<Duration> {
         match self {
-            Self::At(date) => Some((*date - now).to_std().unwrap_or_default()),
+            Self::At(date) => Some(clock::between(now, *date)),
             Self::Never => None,
         }
     }
 }
 
-impl From<DateTime<Utc>> for Expiration {
-    fn from(date: DateTime<Utc>) -> Self {
+impl From<Timestamp> for Expiration {
+    fn from(date: Timestamp) -> Self {
         Self::At(date)
     }
 }
@@ -250,7 +243,7 @@ impl Verdict {
     pub(crate) fn renew(
         self,
         held: Option<Expiration>,
-        now: DateTime<Utc>,
+        now: Timestamp,
     ) -> Result<Expiration, Denial> {
         match (self, held) {
             (Self::Valid(until), _) if !until.is_expired_at(now) => Ok(until),
@@ -268,8 +261,8 @@ mod tests {
     use super::*;
     use crate::system::clock::Clock;
 
-    fn at(seconds: i64) -> DateTime<Utc> {
-        DateTime::from_timestamp(seconds, 0).unwrap()
+    fn at(seconds: i64) -> Timestamp {
+        Timestamp::from_second(seconds).unwrap()
     }
 
     #[test]
@@ -288,7 +281,7 @@ mod tests {
 
     #[test]
     fn never_is_later_than_every_date() {
-        assert!(Expiration::Never > Expiration::At(DateTime::<Utc>::MAX_UTC));
+        assert!(Expiration::Never > Expiration::At(Timestamp::MAX));
         assert!(Expiration::At(at(2)) > Expiration::At(at(1)));
         assert!(Expiration::already_expired().is_expired());
         assert_eq!(Expiration::Never.remaining(), None);
@@ -313,7 +306,7 @@ mod tests {
     fn spans_beyond_the_calendar_are_cut_to_it() {
         assert!(!Expiration::in_n_hours(i64::MAX).is_expired());
         assert!(Expiration::in_n_hours(i64::MIN).is_expired());
-        assert!(!Expiration::after(TimeDelta::MAX).is_expired());
+        assert!(!Expiration::after(SignedDuration::MAX).is_expired());
     }
 
     #[test]
@@ -329,7 +322,7 @@ mod tests {
 
     #[test]
     fn a_withheld_ticket_prolongs_access_by_one_review_interval() {
-        let (start, end) = (DateTime::UNIX_EPOCH, DateTime::UNIX_EPOCH + REVIEW_INTERVAL);
+        let (start, end) = (Timestamp::UNIX_EPOCH, Timestamp::UNIX_EPOCH + REVIEW_INTERVAL);
         let held = Verdict::Pending.renew(Some(Expiration::Never), start).ok();
         assert_eq!(Verdict::Pending.renew(held, start + REVIEW_INTERVAL / 2), Ok(end.into()));
         assert_eq!(Verdict::Pending.renew(held, end), Err(Denial::Pending));

@@ -7,9 +7,9 @@ use std::{
     time::Duration,
 };
 
-use chrono::{DateTime, Utc};
 use futures::future::join_all;
 use iroh::EndpointAddr;
+use jiff::Timestamp;
 use tokio::{
     sync::{broadcast, oneshot, watch},
     time::timeout,
@@ -541,7 +541,7 @@ impl Discovery {
     }
 
     /// The date by this node's clock.
-    pub(crate) fn date(&self) -> DateTime<Utc> {
+    pub(crate) fn date(&self) -> Timestamp {
         self.shared().date()
     }
 

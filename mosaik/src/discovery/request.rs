@@ -8,18 +8,14 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::{
-    catalog::SyncItem,
-    description::Description,
-    entry::RawEntry,
-    refusal::Refusal,
-    shared::DiscoveryState,
-    skew::ClockSkew,
-    version::{PeerEntryVersion, date},
+    catalog::SyncItem, description::Description, entry::RawEntry, refusal::Refusal,
+    shared::DiscoveryState, skew::ClockSkew, version::PeerEntryVersion,
 };
 use crate::{
     discovery::credential::Ticket,
     id::{PeerId, UniqueId},
     schema,
+    system::clock::from_micros,
     transport::{
         CloseReason, Exchange, Link, MessageError, OpenError, ReceiveLimits, RecvStream,
         RequestError, SendStream, StreamKind, decode_message,
@@ -245,8 +241,8 @@ fn handle_request(
             DiscoveryResponse::Entry(record.map(|record| record.to_raw()))
         }
         DiscoveryRequest::Skew { ours, yours } => {
-            let theirs = date(ours);
-            let ours = date(yours);
+            let theirs = from_micros(ours);
+            let ours = from_micros(yours);
             shared.compare_clocks(ClockSkew { peer: *from, ours, theirs });
             DiscoveryResponse::Ack
         }

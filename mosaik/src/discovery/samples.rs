@@ -1,16 +1,19 @@
 //! Made-up peers for benches and tests.
 
-use chrono::{DateTime, Utc};
 use iroh::{EndpointAddr, SecretKey};
+use jiff::Timestamp;
 
 use super::{
     beat::Beat,
     config::Config,
     derived::NetworkTag,
     entry::{PeerEntry, SignedPeerEntry},
-    version::{PeerEntryVersion, micros},
+    version::PeerEntryVersion,
 };
-use crate::id::{NetworkId, StreamId, Tag};
+use crate::{
+    id::{NetworkId, StreamId, Tag},
+    system::clock::micros,
+};
 
 /// Returns signed records of `count` fictitious peers, dated `now`. Each has an address, two tags,
 /// two streams and a heartbeat.
@@ -18,7 +21,7 @@ use crate::id::{NetworkId, StreamId, Tag};
 pub fn made_up_entries(
     network: NetworkId,
     count: u64,
-    now: DateTime<Utc>,
+    now: Timestamp,
 ) -> impl Iterator<Item = SignedPeerEntry> {
     let tag = NetworkTag::of(&network);
     (0..count).map(move |number| {

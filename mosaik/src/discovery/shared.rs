@@ -11,8 +11,8 @@ use std::{
     time::Duration,
 };
 
-use chrono::{DateTime, Utc};
 use iroh::{EndpointAddr, SecretKey};
+use jiff::Timestamp;
 use tokio::sync::{Notify, broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -35,12 +35,12 @@ use super::{
     refusal::{Refusal, Refusals},
     skew::{ClockSkew, SkewReporter},
     ticket_refusals::TicketRefusals,
-    version::{PeerEntryVersion, date, micros, span_micros},
+    version::{PeerEntryVersion, span_micros},
 };
 use crate::{
     id::{NetworkId, PeerId, UniqueId},
     lifecycle::{EventSender, StateSender},
-    system::clock::Clock,
+    system::clock::{Clock, from_micros, micros},
     util::sync::Mutex,
 };
 
@@ -162,7 +162,7 @@ impl DiscoveryState {
         micros(self.date())
     }
 
-    pub(super) fn date(&self) -> DateTime<Utc> {
+    pub(super) fn date(&self) -> Timestamp {
         self.clock.now()
     }
 
@@ -286,7 +286,11 @@ impl DiscoveryState {
         }
 
         if merged == Err(Refusal::Future) {
-            self.notice_skew(ClockSkew { peer, ours: date(now), theirs: date(dated) });
+            self.notice_skew(ClockSkew {
+                peer,
+                ours: from_micros(now),
+                theirs: from_micros(dated),
+            });
         }
         self.counted(merged)
     }

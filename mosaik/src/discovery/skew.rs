@@ -2,12 +2,13 @@
 
 use std::{collections::HashMap, fmt, time::Duration};
 
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 use tokio::{sync::watch, time::Instant};
 
 use crate::{
     id::PeerId,
     lifecycle::StateSender,
+    system::clock,
     transport::{Clocks, Link},
     util::sync::Mutex,
 };
@@ -25,16 +26,16 @@ pub struct ClockSkew {
     #[debug("{}", peer.fmt_short())]
     pub peer: PeerId,
     /// The reading of this node's clock.
-    pub ours: DateTime<Utc>,
+    pub ours: Timestamp,
     /// The reading of the peer's clock at that moment, or the date that the peer signed.
-    pub theirs: DateTime<Utc>,
+    pub theirs: Timestamp,
 }
 
 impl ClockSkew {
     /// Returns both clock readings from a connection's hello.
     pub(super) fn between(link: &Link) -> Self {
         let Clocks { ours_ms, theirs_ms } = link.clocks();
-        let date = |ms| DateTime::from_timestamp_millis(ms).unwrap_or(DateTime::<Utc>::MAX_UTC);
+        let date = |ms| clock::from_micros(i128::from(ms) * 1000);
         Self { peer: link.peer(), ours: date(ours_ms), theirs: date(theirs_ms) }
     }
 }
@@ -43,7 +44,7 @@ impl fmt::Display for ClockSkew {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { peer, ours, theirs } = self;
         let ahead = if theirs > ours { "ahead of" } else { "behind" };
-        let by = (*theirs - *ours).abs().num_seconds();
+        let by = theirs.duration_since(*ours).abs().as_secs();
         write!(f, "the clock of peer {} is {by} s {ahead} this node's ({theirs}, here {ours})", {
             peer.fmt_short()
         })
@@ -121,7 +122,7 @@ mod tests {
     #[test]
     fn display_names_the_clock_ahead_and_the_offset() {
         let peer = SecretKey::from_bytes(&[1; 32]).public();
-        let ours: DateTime<Utc> = "2026-01-01T00:00:00Z".parse().unwrap();
+        let ours: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
         let theirs = ours + Duration::from_secs(90);
         let ahead = ClockSkew { peer, ours, theirs }.to_string();
         assert!(ahead.contains("90 s ahead of this node's"), "{ahead}");

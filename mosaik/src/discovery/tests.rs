@@ -9,9 +9,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use chrono::{DateTime, Utc};
 use futures::future::join_all;
 use iroh::{EndpointAddr, SecretKey};
+use jiff::Timestamp;
 use tokio::time::{Instant, sleep, timeout};
 
 mod clocks;
@@ -77,7 +77,7 @@ struct World {
 
 impl World {
     fn new(seed: u64) -> Self {
-        let date: DateTime<Utc> = "2026-01-01T00:00:00Z".parse().unwrap();
+        let date: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
         Self { net: SimNet::new(seed, SimConfig::default()), clock: Clock::starting_at(date) }
     }
 
@@ -106,7 +106,7 @@ impl World {
     }
 
     fn node_of(&self, network: &str, key: SecretKey, config: ConfigBuilder) -> Node {
-        self.node_started(version::micros(self.clock.now()), network, key, config)
+        self.node_started(crate::system::clock::micros(self.clock.now()), network, key, config)
     }
 
     fn node_started(

@@ -2,7 +2,8 @@
 
 use std::{fmt, time::Duration};
 
-use chrono::{DateTime, Utc};
+use crate::system::clock;
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// Orders the records of one peer: the later start wins, then the later change.
@@ -43,13 +44,13 @@ impl PeerEntryVersion {
     }
 
     /// When the owner of the record started, by its own clock.
-    pub fn started_at(&self) -> DateTime<Utc> {
-        date(self.start)
+    pub fn started_at(&self) -> Timestamp {
+        clock::from_micros(self.start)
     }
 
     /// When the owner last changed the record, by its own clock.
-    pub fn updated_at(&self) -> DateTime<Utc> {
-        date(self.update)
+    pub fn updated_at(&self) -> Timestamp {
+        clock::from_micros(self.update)
     }
 }
 
@@ -60,22 +61,9 @@ impl fmt::Display for PeerEntryVersion {
     }
 }
 
-/// A date in microseconds since 1970; dates before that count as 1970.
-pub(crate) fn micros(date: DateTime<Utc>) -> u64 {
-    u64::try_from(date.timestamp_micros()).unwrap_or(0)
-}
-
 /// A span in microseconds, cut to what 64 bits hold.
 pub(crate) fn span_micros(span: Duration) -> u64 {
     u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
-}
-
-/// The date of a number from the wire; one beyond chrono's range is shown as its last date.
-pub(crate) fn date(micros: u64) -> DateTime<Utc> {
-    i64::try_from(micros)
-        .ok()
-        .and_then(DateTime::from_timestamp_micros)
-        .unwrap_or(DateTime::<Utc>::MAX_UTC)
 }
 
 #[cfg(test)]
@@ -104,11 +92,5 @@ mod tests {
         assert_eq!(redated(5, 3600), PeerEntryVersion::new(5, 100));
         assert_eq!(redated(140, 3600), PeerEntryVersion::new(140, 140));
         assert_eq!(redated(3500, 3600), PeerEntryVersion::new(100, 100));
-    }
-
-    #[test]
-    fn dates_beyond_the_calendar_do_not_panic() {
-        assert_eq!(date(u64::MAX), DateTime::<Utc>::MAX_UTC);
-        assert_eq!(micros(date(1_000_000)), 1_000_000);
     }
 }

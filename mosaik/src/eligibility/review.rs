@@ -5,7 +5,7 @@
 
 use std::{future::pending, time::Duration};
 
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 use tokio::time::{Instant, sleep_until};
 
 use crate::{
@@ -41,7 +41,7 @@ impl ReviewTimer {
         &mut self,
         earliest: Option<Expiration>,
         is_periodic: bool,
-        date: impl Fn() -> DateTime<Utc>,
+        date: impl Fn() -> Timestamp,
     ) -> Expiration {
         let now = Instant::now();
         self.review_at = is_periodic.then(|| self.review_at.unwrap_or(now + self.interval));
@@ -88,7 +88,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn expirations_and_cancelled_waits_do_not_postpone_the_review() {
         let start = Instant::now();
-        let date = || DateTime::UNIX_EPOCH + start.elapsed();
+        let date = || Timestamp::UNIX_EPOCH + start.elapsed();
         let mut timer = ReviewTimer::default();
         let expiration = Expiration::At(date() + REVIEW_INTERVAL / 4);
         assert_eq!(timer.tick(Some(expiration), true, date).await, expiration);

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use chrono::{DateTime, TimeDelta, Utc};
+use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use crate::{id::UniqueId, schema, transport::AccessRecord};
 
 /// The time before the expiry of collateral from which the log and `status` warn of it.
-const EXPIRY_WARNING: TimeDelta = TimeDelta::days(7);
+const EXPIRY_WARNING: SignedDuration = SignedDuration::from_hours(7 * 24);
 
 /// What a node runs, which policies it follows, and whom it refuses. Without attestation, it has at most a
 /// storage key.
@@ -23,7 +23,8 @@ pub struct AttestationReport {
     pub policies: BTreeMap<String, PolicyReport>,
     /// The date at which the first collateral or revocation list expires, in its own endorsements or in those
     /// of its validators.
-    pub collateral_expires: Option<DateTime<Utc>>,
+    #[serde(default, with = "schema::date::optional")]
+    pub collateral_expires: Option<Timestamp>,
     /// The nodes that have failed their last check by attestation, at most 256. It may be one of them itself.
     pub refusals: Vec<AccessRecord>,
     /// The fingerprint of its storage key, if it has one.
@@ -44,12 +45,12 @@ pub struct PolicyReport {
 impl AttestationReport {
     /// Returns the expiry of the collateral, if less than a week is left at this date.
     #[must_use]
-    pub fn expiring_collateral(&self, now: DateTime<Utc>) -> Option<DateTime<Utc>> {
+    pub fn expiring_collateral(&self, now: Timestamp) -> Option<Timestamp> {
         self.collateral_expires.filter(|date| is_soon(*date, now))
     }
 }
 
 /// Returns true if it is time to warn of an expiry.
-pub(crate) fn is_soon(expiry: DateTime<Utc>, now: DateTime<Utc>) -> bool {
-    expiry.signed_duration_since(now) < EXPIRY_WARNING
+pub(crate) fn is_soon(expiry: Timestamp, now: Timestamp) -> bool {
+    expiry.duration_since(now) < EXPIRY_WARNING
 }

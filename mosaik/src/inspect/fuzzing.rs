@@ -109,7 +109,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
             measurements: [("mrtd".into(), "00".into())].into(),
             policies: [("images".into(), super::PolicyReport { epoch: 1, document: Some(id) })]
                 .into(),
-            collateral_expires: Some(chrono::DateTime::UNIX_EPOCH),
+            collateral_expires: Some(jiff::Timestamp::UNIX_EPOCH),
             ..Default::default()
         },
         rotations: Vec::from_iter(

@@ -6,7 +6,7 @@ mod tests;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 
 use crate::{
     discovery::{
@@ -94,7 +94,7 @@ impl TicketGate {
 }
 
 impl discovery::CatalogGate for TicketGate {
-    fn validate(&self, peer: &PeerEntry, now: DateTime<Utc>, refusals: &TicketRefusals) -> Verdict {
+    fn validate(&self, peer: &PeerEntry, now: Timestamp, refusals: &TicketRefusals) -> Verdict {
         tickets::check_peer(&self.0, peer, now, refusals)
     }
 

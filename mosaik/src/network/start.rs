@@ -35,7 +35,13 @@ use crate::{
     pipelines::Pipelines,
     shards::{HostCensus, Shards, ShardsParts},
     streams::{self, Streams, StreamsParts},
-    system::{clock::Clock, disk::Disk, memory::MemoryReport, random::Random, tasks::Tasks},
+    system::{
+        clock::{self, Clock},
+        disk::Disk,
+        memory::MemoryReport,
+        random::Random,
+        tasks::Tasks,
+    },
     telemetry::{MemoryMeter, Meters, Sampler},
     tickets::Zones,
     transport::{EndpointOptions, Internet, Keyring, Transport, TransportSetup},
@@ -369,7 +375,7 @@ impl NodeContext {
         data_dir: Option<&DataDir>,
         sim: Option<&SimulatedNode>,
     ) -> Result<Transport, Error> {
-        let now = u64::try_from(self.clock.now().timestamp_micros()).unwrap_or(0);
+        let now = clock::micros(self.clock.now());
         let start = match data_dir {
             Some(data_dir) => data_dir.start(now)?,
             None => now,

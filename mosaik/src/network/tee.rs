@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Network, policies::Policies};
@@ -12,7 +12,7 @@ use crate::{
         credential::{Expiration, Ticket},
     },
     inspect::{AttestationReport, is_soon},
-    system::{clock::to_delta, tasks::Tasks},
+    system::tasks::Tasks,
     tickets::tee::{
         self, Endorsements, EvidenceError, EvidenceSource, MeasurementListing, NodeEndorsements,
         Platform,
@@ -109,7 +109,7 @@ struct TicketInputs {
 /// A ticket, and the conditions under which it was issued.
 pub(super) struct OwnTicket {
     pub(super) ticket: Ticket,
-    issued_at: DateTime<Utc>,
+    issued_at: Timestamp,
     endorsements_version: (u64, u64),
 }
 
@@ -236,7 +236,7 @@ impl Tee {
 
     /// Issues a ticket for the handle's lifetime, and blocks meanwhile.
     pub(super) fn issue(&self) -> Result<OwnTicket, TeeError> {
-        let until = self.discovery.date().checked_add_signed(to_delta(self.lifetime));
+        let until = self.discovery.date().checked_add(self.lifetime);
         self.issue_until(until.map_or(Expiration::Never, Expiration::At))
     }
 
@@ -335,7 +335,8 @@ impl Tee {
 
     fn is_due(&self, own: &OwnTicket) -> bool {
         // A clock that was set back makes the age negative; peers refuse a ticket from the future.
-        let age = (self.discovery.date() - own.issued_at).to_std().unwrap_or(Duration::MAX);
+        let age = self.discovery.date().duration_since(own.issued_at);
+        let age = Duration::try_from(age).unwrap_or(Duration::MAX);
         age > self.lifetime / 3 * 2 || own.endorsements_version != self.endorsements_version()
     }
 }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 use semver::Version;
 use serde::{Deserialize, Serialize};
 
@@ -50,7 +50,7 @@ struct Everything {
     set: BTreeSet<String>,
     map: BTreeMap<u32, Vec<Option<bool>>>,
     outcome: Result<u8, String>,
-    date: DateTime<Utc>,
+    date: Timestamp,
     time: SystemTime,
     span: Duration,
     address: SocketAddr,
@@ -72,7 +72,7 @@ fn everything() -> Everything {
         set: ["a", "b", "c"].map(String::from).into(),
         map: [(1, vec![None, Some(true)]), (900, vec![])].into(),
         outcome: Err("no".into()),
-        date: DateTime::<Utc>::MIN_UTC,
+        date: Timestamp::MIN,
         time: SystemTime::UNIX_EPOCH + Duration::from_secs(5),
         span: Duration::MAX,
         address: SocketAddr::from(([127, 0, 0, 1], 4433)),

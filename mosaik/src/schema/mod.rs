@@ -5,6 +5,7 @@
 //! which take many runs of the type's code to find, and lacks the names of newtypes, which reports show.
 
 mod codec;
+pub(crate) mod date;
 mod datum;
 pub(crate) mod declaration;
 mod decode;

@@ -12,7 +12,7 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::{
@@ -69,7 +69,9 @@ plain! {
     IpAddr = "std::IpAddr", Ipv4Addr = "std::Ipv4Addr", Ipv6Addr = "std::Ipv6Addr",
     SocketAddr = "std::SocketAddr", SocketAddrV4 = "std::SocketAddrV4",
     SocketAddrV6 = "std::SocketAddrV6",
-    Bytes = "bytes::Bytes", DateTime<Utc> = "chrono::DateTime<Utc>",
+    Bytes = "bytes::Bytes",
+    // Both types read each other's text, so they share their streams.
+    Timestamp = "chrono::DateTime<Utc>",
     UniqueId = "mosaik::UniqueId", PeerId = "mosaik::PeerId",
 }
 

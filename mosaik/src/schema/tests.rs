@@ -131,7 +131,7 @@ fn standard_types_are_datums() {
     assert_round_trip(std::net::SocketAddr::from(([127, 0, 0, 1], 80)));
     assert_round_trip(std::net::IpAddr::from([1, 2, 3, 4]));
     assert_round_trip(std::time::Duration::from_millis(1500));
-    assert_round_trip(chrono::DateTime::<chrono::Utc>::UNIX_EPOCH);
+    assert_round_trip(jiff::Timestamp::UNIX_EPOCH);
     assert_round_trip((Bytes::from_static(b"x"), UniqueId::zero()));
     assert_round_trip(iroh::SecretKey::from_bytes(&[1; 32]).public());
 }

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use chrono::{DateTime, TimeDelta, Utc};
+use jiff::{SignedDuration, Timestamp, TimestampArithmetic};
 use tokio::time::Instant;
 
 /// The source of wall-clock time for all code that signs, validates or displays a date.
@@ -18,42 +18,38 @@ use tokio::time::Instant;
 /// Intervals and deadlines do not come from here but from `tokio::time`.
 #[derive(Clone, derive_more::Debug)]
 #[debug("Clock({:?})", self.now())]
-pub(crate) struct Clock(Arc<dyn Fn() -> DateTime<Utc> + Send + Sync>);
+pub(crate) struct Clock(Arc<dyn Fn() -> Timestamp + Send + Sync>);
 
 impl Clock {
     /// The date of the operating system.
     pub(crate) fn system() -> Self {
-        Self(Arc::new(Utc::now))
+        Self(Arc::new(Timestamp::now))
     }
 
     /// A date that starts at `date` and follows tokio's clock, paused or not.
-    pub(crate) fn starting_at(date: DateTime<Utc>) -> Self {
+    pub(crate) fn starting_at(date: Timestamp) -> Self {
         let start = Instant::now();
-        Self(Arc::new(move || date + to_delta(start.elapsed())))
+        Self(Arc::new(move || date + start.elapsed()))
     }
 
     /// A date that stands still.
-    pub(crate) fn fixed(date: DateTime<Utc>) -> Self {
+    pub(crate) fn fixed(date: Timestamp) -> Self {
         Self(Arc::new(move || date))
     }
 
     /// A clock that reads its date from a closure.
     #[cfg(test)]
-    pub(crate) fn from_fn(date: impl Fn() -> DateTime<Utc> + Send + Sync + 'static) -> Self {
+    pub(crate) fn from_fn(date: impl Fn() -> Timestamp + Send + Sync + 'static) -> Self {
         Self(Arc::new(date))
     }
 
     /// Returns this clock offset by `skew` microseconds; a positive skew runs ahead.
     pub(crate) fn skewed(&self, skew: Arc<AtomicI64>) -> Self {
         let right = self.clone();
-        Self(Arc::new(move || {
-            let date = right.now();
-            let skew = TimeDelta::microseconds(skew.load(Relaxed));
-            date.checked_add_signed(skew).unwrap_or(date)
-        }))
+        Self(Arc::new(move || after(right.now(), SignedDuration::from_micros(skew.load(Relaxed)))))
     }
 
-    pub(crate) fn now(&self) -> DateTime<Utc> {
+    pub(crate) fn now(&self) -> Timestamp {
         (self.0)()
     }
 
@@ -71,7 +67,7 @@ thread_local! {
 
 /// The date for code that is not handed a clock: the one set for this thread, or else the
 /// system's.
-pub(crate) fn now() -> DateTime<Utc> {
+pub(crate) fn now() -> Timestamp {
     let clock = OF_THREAD.with_borrow(Clone::clone);
     clock.unwrap_or_else(Clock::system).now()
 }
@@ -90,7 +86,39 @@ impl Drop for ClockScope {
     }
 }
 
-/// Converts a duration, saturating at the end of chrono's range (292 million years).
-pub(crate) fn to_delta(span: Duration) -> TimeDelta {
-    TimeDelta::from_std(span).unwrap_or(TimeDelta::MAX)
+/// Adds a `Duration` or a `SignedDuration` to a date, and stops at the ends of the calendar.
+pub(crate) fn after(date: Timestamp, span: impl Into<TimestampArithmetic>) -> Timestamp {
+    date.saturating_add(span).expect("a duration has no days or months")
+}
+
+/// Returns the time from one date to another, or zero if they are in the other order.
+pub(crate) fn between(from: Timestamp, to: Timestamp) -> Duration {
+    to.duration_since(from).try_into().unwrap_or_default()
+}
+
+/// Returns the date of these microseconds since 1970, and stops at the ends of the calendar.
+pub(crate) fn from_micros(micros: impl Into<i128>) -> Timestamp {
+    let micros = micros.into().clamp(i64::MIN.into(), i64::MAX.into());
+    after(Timestamp::UNIX_EPOCH, SignedDuration::from_micros_i128(micros))
+}
+
+/// Returns a date in microseconds since 1970; an earlier date counts as 1970.
+pub(crate) fn micros(date: Timestamp) -> u64 {
+    u64::try_from(date.as_microsecond()).unwrap_or(0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dates_stop_at_the_ends_of_the_calendar() {
+        assert_eq!(
+            (from_micros(u64::MAX), from_micros(i64::MIN)),
+            (Timestamp::MAX, Timestamp::MIN)
+        );
+        assert_eq!(after(Timestamp::UNIX_EPOCH, Duration::MAX), Timestamp::MAX);
+        assert_eq!(between(Timestamp::MAX, Timestamp::MIN), Duration::ZERO);
+        assert_eq!((micros(from_micros(1_000_001)), micros(Timestamp::MIN)), (1_000_001, 0));
+    }
 }

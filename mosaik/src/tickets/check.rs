@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 
 use super::{InvalidTicket, TicketValidator};
 use crate::{
@@ -21,7 +21,7 @@ use crate::{
 pub(crate) fn check_peer(
     validators: &[Arc<dyn TicketValidator>],
     peer: &PeerEntry,
-    now: DateTime<Utc>,
+    now: Timestamp,
     refusals: &TicketRefusals,
 ) -> Verdict {
     check_all(validators, peer, now, |validator, verdict| {
@@ -56,7 +56,7 @@ fn note_endorsements(validator: &dyn TicketValidator, refusals: &TicketRefusals)
 pub(crate) fn verdict_at(
     validators: &[Arc<dyn TicketValidator>],
     peer: &PeerEntry,
-    date: DateTime<Utc>,
+    date: Timestamp,
 ) -> Verdict {
     check_all(validators, peer, date, |_, _| {})
 }
@@ -65,7 +65,7 @@ pub(crate) fn verdict_at(
 pub(crate) fn refusal_of(
     validators: &[Arc<dyn TicketValidator>],
     peer: &PeerEntry,
-    now: DateTime<Utc>,
+    now: Timestamp,
 ) -> Option<&'static str> {
     let mut refusal = None;
     check_all(validators, peer, now, |validator, verdict| {
@@ -80,7 +80,7 @@ pub(crate) fn refusal_of(
 fn check_all(
     validators: &[Arc<dyn TicketValidator>],
     peer: &PeerEntry,
-    now: DateTime<Utc>,
+    now: Timestamp,
     mut observe: impl FnMut(&dyn TicketValidator, Verdict),
 ) -> Verdict {
     let mut verdict = Verdict::Valid(Expiration::Never);
@@ -135,7 +135,7 @@ fn is_lacking(validator: &dyn TicketValidator, peer: &PeerEntry) -> bool {
     classes.any(|class| peer.lacks_tickets_of(class))
 }
 
-fn check_one(validator: &dyn TicketValidator, peer: &PeerEntry, now: DateTime<Utc>) -> Verdict {
+fn check_one(validator: &dyn TicketValidator, peer: &PeerEntry, now: Timestamp) -> Verdict {
     if let Some(alternatives) = validator.alternatives() {
         return check_any(alternatives, peer, now);
     }
@@ -151,7 +151,7 @@ fn check_one(validator: &dyn TicketValidator, peer: &PeerEntry, now: DateTime<Ut
 fn check_any(
     alternatives: &[Arc<dyn TicketValidator>],
     peer: &PeerEntry,
-    now: DateTime<Utc>,
+    now: Timestamp,
 ) -> Verdict {
     let verdicts = alternatives.iter().map(|validator| check_one(&**validator, peer, now));
     verdicts.fold(Verdict::Invalid, |best, verdict| match (best, verdict) {

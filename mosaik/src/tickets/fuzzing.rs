@@ -1,7 +1,7 @@
 //! The decoders of the built-in ticket types and of JWK sets.
 
-use chrono::DateTime;
 use iroh::SecretKey;
+use jiff::Timestamp;
 
 use super::{
     EdDsaSigningKey, Expiration, JwkSet, Jwt, JwtTicketBuilder, PolicyDocument, SharedKey,
@@ -30,7 +30,7 @@ fn shared() -> SharedKey {
 
 pub(crate) fn decoders() -> Vec<Decoder> {
     let token = JwtTicketBuilder::new(key())
-        .issued_at(DateTime::UNIX_EPOCH)
+        .issued_at(Timestamp::UNIX_EPOCH)
         .issuer("fuzzing")
         .audience("one")
         .audience("two")

@@ -47,11 +47,6 @@ mod tests;
 mod validator;
 mod zone;
 
-/// Spans of time as [`Expiration`] takes them: chrono's, which can be negative.
-pub use chrono::Duration as ChronoDuration;
-#[doc(hidden)]
-pub use chrono::Duration;
-
 #[cfg(feature = "tee")]
 pub(crate) use self::jwt::policy::is_symmetric;
 #[cfg(feature = "jwt")]

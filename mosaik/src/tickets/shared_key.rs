@@ -2,13 +2,11 @@
 
 use std::{io, path::Path};
 
-use chrono::DateTime;
-
 use super::{Expiration, InvalidTicket, Ticket, TicketClass, TicketValidator};
 use crate::{
     discovery::PeerEntry,
     id::{PeerId, UniqueId},
-    system::text,
+    system::{clock, text},
 };
 
 const CLASS: TicketClass = UniqueId::hash_str("mosaik shared key");
@@ -79,7 +77,7 @@ impl SharedKey {
     pub fn issue(&self, peer: &PeerId, until: Expiration) -> Ticket {
         let until = match until {
             Expiration::Never => NEVER,
-            Expiration::At(date) => date.timestamp_micros(),
+            Expiration::At(date) => date.as_microsecond(),
         };
         let mut data = vec![FORM];
         data.extend_from_slice(&until.to_le_bytes());
@@ -136,7 +134,7 @@ impl TicketValidator for SharedKey {
 fn expiration_in(content: &[u8]) -> Option<Expiration> {
     match i64::from_le_bytes(content.strip_prefix(&[FORM])?.try_into().ok()?) {
         NEVER => Some(Expiration::Never),
-        micros => DateTime::from_timestamp_micros(micros).map(Expiration::At),
+        micros => Some(Expiration::At(clock::from_micros(micros))),
     }
 }
 
@@ -154,7 +152,7 @@ mod tests {
     fn ticket_is_valid_for_its_peer_until_it_expires() {
         let key = SharedKey::new("secret");
         let peer = entry(1);
-        let date = DateTime::from_timestamp(1_900_000_000, 5000).unwrap();
+        let date = jiff::Timestamp::constant(1_900_000_000, 5000);
         for until in [Expiration::Never, Expiration::At(date), Expiration::already_expired()] {
             let ticket = key.issue(peer.id(), until);
             assert_eq!(SharedKey::new(b"secret").validate(&ticket.data, &peer), Ok(until));

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use chrono::{DateTime, Utc};
 use iroh::SecretKey;
+use jiff::Timestamp;
 
 use super::{Expiration, InvalidTicket, Ticket, TicketClass, TicketValidator, are_lacking};
 use crate::{
@@ -36,8 +36,8 @@ impl TicketValidator for Dated {
     }
 }
 
-fn at(seconds: i64) -> DateTime<Utc> {
-    DateTime::from_timestamp(seconds, 0).unwrap()
+fn at(seconds: i64) -> Timestamp {
+    Timestamp::from_second(seconds).unwrap()
 }
 
 fn until(seconds: i64) -> Verdict {
@@ -66,7 +66,7 @@ fn without_bodies(entry: PeerEntry) -> PeerEntry {
     bare
 }
 
-fn check(validators: &[Arc<dyn TicketValidator>], peer: &PeerEntry, now: DateTime<Utc>) -> Verdict {
+fn check(validators: &[Arc<dyn TicketValidator>], peer: &PeerEntry, now: Timestamp) -> Verdict {
     super::check::check_peer(validators, peer, now, &TicketRefusals::default())
 }
 

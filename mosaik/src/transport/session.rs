@@ -143,7 +143,7 @@ async fn greet_bounded(
         keyring: transport.keyring(),
         me: transport.id(),
         start: transport.start(),
-        clock_ms: transport.0.clock.now().timestamp_millis(),
+        clock_ms: transport.0.clock.now().as_millisecond(),
         key: &transport.0.key,
         registry: &candidate,
         admission: &**admission,

@@ -81,7 +81,8 @@ async fn hundred_simulated_nodes_know_each_other(nodes: [Network; 100]) {
     // The harness has waited for that; an edit is dated by the simulated clock, as the start is.
     nodes[0].discovery().add_tags("edited");
     let me = nodes[0].discovery().me();
-    let took = (me.updated_at() - me.started_at()).to_std().unwrap();
+    let took =
+        std::time::Duration::try_from(me.updated_at().duration_since(me.started_at())).unwrap();
     println!("100 simulated nodes started and converged in {took:?} of virtual time");
     assert!(took < secs(5), "{took:?}");
     let holds = |node: &Network| {

@@ -18,13 +18,14 @@ use std::{
     time::Duration,
 };
 
+use mosaik::jiff::SignedDuration;
 use mosaik::{
     Network,
     functions::{CallContext, CallError, Caller, Handler, handler::BuilderError},
     futures::future::join_all,
     network::CloseReason,
     testing::LinkQuality,
-    tickets::{ChronoDuration, Expiration, SharedKey, TicketValidator},
+    tickets::{Expiration, SharedKey, TicketValidator},
 };
 use mosaik_tests::{eventually, node_log::NodeLog, secs, within};
 use tokio::time::{Instant, sleep};
@@ -229,7 +230,7 @@ async fn call_ends_when_its_ticket_expires(nodes: [Network; 2]) {
     let caller: Count = caller.require_caller_ticket(key.clone()).build();
     let peer = nodes[1].local().id();
     let show = |seconds| {
-        let until = Expiration::after(ChronoDuration::seconds(seconds));
+        let until = Expiration::after(SignedDuration::from_secs(seconds));
         nodes[1].discovery().replace_ticket(key.issue(&peer, until)).unwrap();
     };
     show(10);

@@ -31,15 +31,14 @@ async fn topic_and_locks(nodes: [Network; 4]) -> anyhow::Result<()> {
 }
 
 mod nightly {
-    use chrono::{DateTime, NaiveDate, Utc};
-    use chrono_tz::Europe::Berlin;
     use mosaik::groups::ApplyContext;
+    use mosaik::jiff::Timestamp;
 
     #[mosaik::group_state("guide.nightly", quorum = 1)]
     #[derive(Clone, Default)]
     struct Shop {
         carts: Vec<u64>,
-        swept_at: DateTime<Utc>,
+        swept_at: Timestamp,
     }
 
     #[mosaik::group_state]
@@ -48,20 +47,21 @@ mod nightly {
             self.carts.push(cart);
         }
 
-        #[timer(at = Some(next_night(self.swept_at)))]
+        #[timer(at = Some(next_night(self.swept_at).expect("the zone exists")))]
         fn sweep(&mut self, ctx: &ApplyContext) {
             self.swept_at = ctx.timestamp();
             self.carts.clear();
         }
     }
 
-    fn next_night(after: DateTime<Utc>) -> DateTime<Utc> {
-        let days = after.with_timezone(&Berlin).date_naive().iter_days();
-        // Two o'clock is missing on one day of the year, and comes twice on another.
-        let at =
-            |day: NaiveDate, h| day.and_hms_opt(h, 0, 0)?.and_local_timezone(Berlin).earliest();
-        let mut nights = days.filter_map(|day| at(day, 2).or(at(day, 3))).map(|it| it.to_utc());
-        nights.find(|night| *night > after).unwrap_or(DateTime::<Utc>::MAX_UTC)
+    fn next_night(after: Timestamp) -> Result<Timestamp, jiff::Error> {
+        // Each member evaluates this, so the zone comes from the program, and not from the machine.
+        let berlin = jiff::tz::TimeZoneDatabase::bundled().get("Europe/Berlin")?;
+        let today = berlin.to_datetime(after).date();
+        match berlin.to_timestamp(today.at(2, 0, 0, 0))? {
+            night if night > after => Ok(night),
+            _ => berlin.to_timestamp(today.tomorrow()?.at(2, 0, 0, 0)),
+        }
     }
 
     #[test]
@@ -72,8 +72,8 @@ mod nightly {
             ("10-30T00", "10-31T00"),
             ("10-31T00", "11-01T01"),
         ] {
-            let date = |text| format!("2027-{text}:00:00Z").parse::<DateTime<Utc>>().unwrap();
-            assert_eq!(next_night(date(after)), date(next));
+            let date = |text| format!("2027-{text}:00:00Z").parse::<Timestamp>().unwrap();
+            assert_eq!(next_night(date(after)).unwrap(), date(next));
         }
     }
 }

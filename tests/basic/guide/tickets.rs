@@ -27,7 +27,8 @@ mod shared_key {
 mod jwt {
     use mosaik::Network;
 
-    use mosaik::tickets::{ChronoDuration, EdDsaSigningKey, Jwt, JwtTicketBuilder};
+    use mosaik::jiff::SignedDuration;
+    use mosaik::tickets::{EdDsaSigningKey, Jwt, JwtTicketBuilder};
 
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {
@@ -39,7 +40,7 @@ mod jwt {
         let producer = here.streams().producer::<String>().require_ticket(members).build()?;
 
         let office =
-            JwtTicketBuilder::new(key).issuer("office").expires_in(ChronoDuration::hours(8));
+            JwtTicketBuilder::new(key).issuer("office").expires_in(SignedDuration::from_hours(8));
         there.discovery().add_ticket(office.build(&there.local().id()))?;
 
         let mut consumer = there.streams().consume::<String>();

@@ -49,5 +49,5 @@ async fn restart_from_a_data_directory_supersedes_regardless_of_the_clock() {
     let second = lone(&name).data_dir(dir.path()).build().await.unwrap();
     within(secs(5), "the dial", second.discovery().dial(peer.local().addr())).await;
     let entry = peer.discovery().catalog().get(&id).cloned().expect("it is known");
-    assert_eq!(entry.started_at().timestamp_micros(), i64::try_from(ahead).unwrap() + 1);
+    assert_eq!(entry.started_at().as_microsecond(), i64::try_from(ahead).unwrap() + 1);
 }

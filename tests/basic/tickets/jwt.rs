@@ -6,6 +6,7 @@ use std::{
     process::{Command, Stdio},
 };
 
+use mosaik::jiff::SignedDuration;
 use mosaik::{
     Network, PeerId, SecretKey,
     collections::{CollectionConfig, Map},
@@ -14,9 +15,8 @@ use mosaik::{
     futures::StreamExt,
     groups::{ConsensusConfig, GroupKey, Quorum},
     tickets::{
-        ChronoDuration, EdDsaSigningKey, Es256SigningKey, Es384SigningKey, Expiration, Hs256,
-        Hs384, Hs512, JwkSet, Jwt, JwtAlgorithm, JwtTicketBuilder, SigningKey, Ticket,
-        VerifyingKey,
+        EdDsaSigningKey, Es256SigningKey, Es384SigningKey, Expiration, Hs256, Hs384, Hs512, JwkSet,
+        Jwt, JwtAlgorithm, JwtTicketBuilder, SigningKey, Ticket, VerifyingKey,
     },
 };
 use mosaik_tests::{Counter, node_log::NodeLog, secs, within};
@@ -67,7 +67,7 @@ fn tokens_of_pyjwt_pass() {
         let jwt = Jwt::with_key(verifying_key(algorithm, entry));
         let strict = jwt.allow_issuer("pyjwt").allow_audience("mosaik").require_claim("level", 3);
         let until = peer.validate_ticket(&strict).unwrap();
-        assert_eq!(until.to_string(), "2100-01-01 00:00:00 UTC", "{algorithm:?}");
+        assert_eq!(until.to_string(), "2100-01-01T00:00:00Z", "{algorithm:?}");
         assert!(peer.validate_ticket(&strict.require_subject("another")).is_err());
     }
 }
@@ -99,7 +99,7 @@ async fn key_order_is_named_in_the_refusal_or_ignored(nodes: [Network; 2]) {
     let log = NodeLog::listen();
     let sets = [key_set(&["a", "b"]), key_set(&["b", "a"])];
     let key = EdDsaSigningKey::from_bytes([4; 32]);
-    let office = JwtTicketBuilder::new(key.clone()).expires_in(ChronoDuration::days(1));
+    let office = JwtTicketBuilder::new(key.clone()).expires_in(SignedDuration::from_hours(24));
     let join = |index: usize, name: &str, set: JwkSet| {
         let group = nodes[index].groups().with_key(GroupKey::from_secret(name));
         let members = Jwt::with_key_set(set).add_key(key.verifying_key());
@@ -175,12 +175,14 @@ async fn membership_follows_tokens(nodes: [Network; 2]) {
     let members = Jwt::with_key(key.verifying_key());
     let office = JwtTicketBuilder::new(key);
     let ticket = |seconds| {
-        office.clone().expires_in(ChronoDuration::seconds(seconds)).build(&ann.local().id())
+        office.clone().expires_in(SignedDuration::from_secs(seconds)).build(&ann.local().id())
     };
     let news = desk.streams().producer::<u64>().require_ticket(members.clone()).build().unwrap();
     let config = CollectionConfig::default().require_ticket(members.clone());
     desk.discovery()
-        .add_ticket(office.clone().expires_in(ChronoDuration::days(1)).build(&desk.local().id()))
+        .add_ticket(
+            office.clone().expires_in(SignedDuration::from_hours(24)).build(&desk.local().id()),
+        )
         .unwrap();
     let board = Map::<u64, u64>::writer_with_config(&desk, "tests.board", config.clone());
     within(secs(20), "the board", board.when().online()).await;
@@ -238,7 +240,7 @@ async fn groups_and_functions_enforce_tokens(nodes: [Network; 2]) {
     let members = Jwt::with_key(key.verifying_key());
     let office = JwtTicketBuilder::new(key);
     let show = |node: &Network, seconds| {
-        let ticket = office.clone().expires_in(ChronoDuration::seconds(seconds));
+        let ticket = office.clone().expires_in(SignedDuration::from_secs(seconds));
         node.discovery().replace_ticket(ticket.build(&node.local().id())).unwrap();
     };
     show(&nodes[0], 86_400);

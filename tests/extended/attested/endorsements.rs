@@ -275,7 +275,8 @@ fn older_collateral_of_another_process_replaces_no_file() {
 #[test]
 fn newer_tcb_info_does_not_bring_an_older_revocation_list_back() {
     let long = Validity::long();
-    let validity = Validity { from: long.from - chrono::Duration::days(1), ..long };
+    let validity =
+        Validity { from: long.from - mosaik::jiff::SignedDuration::from_hours(24), ..long };
     let later = TcbEvaluation { evaluation: 22, validity, ..TcbEvaluation::default() };
     let folder = tempfile::tempdir().unwrap();
     let store = Endorsements::open(&folder).unwrap();

@@ -11,7 +11,7 @@ mod tdx;
 
 use std::time::Duration;
 
-use chrono::{DateTime, TimeDelta, Utc};
+use mosaik::jiff::{SignedDuration, Timestamp};
 use mosaik::{
     discovery::PeerEntry,
     testing::simulate,
@@ -25,8 +25,8 @@ type PeerTicket = (PeerEntry, Ticket);
 type Validation = Result<Expiration, &'static str>;
 
 /// Returns the date `days` days after the start of a simulation.
-fn day(days: i64) -> DateTime<Utc> {
-    "2026-01-01T00:00:00Z".parse::<DateTime<Utc>>().unwrap() + TimeDelta::days(days)
+fn day(days: i64) -> Timestamp {
+    "2026-01-01T00:00:00Z".parse::<Timestamp>().unwrap() + SignedDuration::from_hours(days * 24)
 }
 
 fn until_day(days: i64) -> Validation {

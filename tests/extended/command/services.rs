@@ -1,7 +1,7 @@
 //! The commands that call a group and read its outbox.
 
-use chrono::{DateTime, Utc};
 use futures::StreamExt;
+use mosaik::jiff::Timestamp;
 use mosaik::{
     GroupKey,
     collections::{CollectionConfig, Locks, Topic},
@@ -36,7 +36,7 @@ impl Shop {
         self.total
     }
 
-    #[timer(at = Some(DateTime::<Utc>::from_timestamp_nanos(i64::MAX)))]
+    #[timer(at = Some(Timestamp::constant(9_223_372_036, 854_775_807)))]
     fn close(&mut self) {}
 }
 

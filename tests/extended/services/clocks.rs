@@ -1,7 +1,7 @@
 //! Wrong clocks.
 
-use chrono::{DateTime, Utc};
 use futures::StreamExt;
+use mosaik::jiff::Timestamp;
 use mosaik::{
     GroupKey, Network,
     collections::{CollectionConfig, Locks, Map, Topic},
@@ -19,7 +19,7 @@ const YEAR: i64 = 365 * 86_400;
 #[derive(Clone, Default)]
 struct Till {
     ticks: u64,
-    alarm: Option<DateTime<Utc>>,
+    alarm: Option<Timestamp>,
     #[outbox(keep = "7d")]
     paid: Outbox<u8>,
 }
@@ -31,7 +31,7 @@ impl Till {
     }
 
     pub fn now_ms(&mut self, ctx: &ApplyContext) -> i64 {
-        ctx.timestamp().timestamp_millis()
+        ctx.timestamp().as_millisecond()
     }
 
     pub fn ring_in(&mut self, seconds: u64, ctx: &ApplyContext) {
@@ -442,7 +442,7 @@ async fn subscriber_gets_the_items_between_a_restore_and_a_late_raise(mut nodes:
     let mut topic = BackedUpTopic::new(&nodes).await;
     go_ahead(&nodes, async || _ = topic.push(2).await).await;
     assert_eq!(topic.receive().await, 2);
-    let highest = within(topic.writers[0].end()).await.unwrap().timestamp().timestamp_micros();
+    let highest = within(topic.writers[0].end()).await.unwrap().timestamp().as_microsecond();
 
     topic.restore(&mut nodes).await;
     topic.push(3).await;

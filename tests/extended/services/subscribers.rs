@@ -5,8 +5,8 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use chrono::{DateTime, Utc};
 use futures::StreamExt;
+use mosaik::jiff::Timestamp;
 use mosaik::{
     GroupKey, Network,
     collections::{CollectionConfig, Topic},
@@ -161,7 +161,7 @@ async fn item_that_a_member_cannot_encode_holds_up_no_other(nodes: [Network; 2])
 #[mosaik::group_state("tests.stalled", quorum = 1)]
 #[derive(Clone, Default)]
 struct Stalled {
-    due: Option<DateTime<Utc>>,
+    due: Option<Timestamp>,
     #[outbox(keep = "64 MiB")]
     items: Outbox<u8>,
 }

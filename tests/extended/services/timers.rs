@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use chrono::{DateTime, TimeDelta, Utc};
+use mosaik::jiff::{SignedDuration, Timestamp};
 use mosaik::{
     Network,
     groups::{ApplyContext, GroupKey},
@@ -15,7 +15,7 @@ use super::{found, key, pass, position, within};
 #[mosaik::group_state("tests.alarms", quorum = 3, snapshot_every = 10)]
 #[derive(Clone, Default)]
 struct Alarms {
-    deadlines: BTreeSet<DateTime<Utc>>,
+    deadlines: BTreeSet<Timestamp>,
     /// The lateness of each run, in milliseconds.
     rung: Vec<i64>,
 }
@@ -23,7 +23,7 @@ struct Alarms {
 #[mosaik::group_state]
 impl Alarms {
     pub fn set(&mut self, seconds: i64, ctx: &ApplyContext) {
-        self.deadlines.insert(ctx.timestamp() + TimeDelta::seconds(seconds));
+        self.deadlines.insert(ctx.timestamp() + SignedDuration::from_secs(seconds));
     }
 
     pub fn rung(&self) -> Vec<i64> {
@@ -33,7 +33,7 @@ impl Alarms {
     #[timer(at = self.deadlines.first().copied())]
     fn ring(&mut self, ctx: &ApplyContext) {
         let deadline = self.deadlines.pop_first().unwrap();
-        self.rung.push((ctx.timestamp() - deadline).num_milliseconds());
+        self.rung.push(ctx.timestamp().duration_since(deadline).as_millis() as i64);
     }
 }
 
@@ -94,7 +94,7 @@ impl Ticks {
 
     #[timer(every = "10s")]
     fn tick(&mut self, ctx: &ApplyContext) {
-        self.periods.push(ctx.timestamp().timestamp() / 10);
+        self.periods.push(ctx.timestamp().as_second() / 10);
     }
 }
 
@@ -149,12 +149,12 @@ impl Stuck {
         self.runs = 0;
     }
 
-    #[timer(at = Some(DateTime::UNIX_EPOCH))]
+    #[timer(at = Some(Timestamp::UNIX_EPOCH))]
     fn stay_due(&mut self) {
         self.runs += 1;
     }
 
-    #[timer(at = Some(DateTime::UNIX_EPOCH))]
+    #[timer(at = Some(Timestamp::UNIX_EPOCH))]
     fn fail(&mut self) {
         self.runs += 1000;
         panic!("on purpose");
@@ -176,7 +176,7 @@ async fn timer_that_stays_due_or_panics_is_slowed_down(nodes: [Network; 1]) {
 async fn timer_that_works_through_equal_deadlines_is_not_slowed_down(nodes: [Network; 1]) {
     #[mosaik::group_state("tests.reminders", quorum = 1)]
     #[derive(Clone, Default)]
-    struct Reminders(Vec<DateTime<Utc>>);
+    struct Reminders(Vec<Timestamp>);
 
     #[mosaik::group_state]
     impl Reminders {

@@ -1,5 +1,6 @@
 //! The types that users have: self-describing ones, those of other crates, and changes that no schema shows.
 
+mod dates;
 mod exact_json;
 mod generic;
 mod json;

@@ -40,7 +40,6 @@ table! {
     day: chrono::NaiveDate = "2026-03-04",
     hour: chrono::NaiveTime = "05:06:07",
     delta: chrono::TimeDelta = [90, 5],
-    zone: chrono_tz::Tz = "Europe/Berlin",
     offset: time::OffsetDateTime = [2026, 63, 5, 6, 7, 0, 1, 0, 0],
     date: time::Date = [2026, 63],
     timestamp: jiff::Timestamp = "2026-03-04T05:06:07Z",

@@ -1,6 +1,6 @@
 //! Nodes that attestation refuses: their readiness, the reports and the log.
 
-use chrono::{DateTime, TimeDelta, Utc};
+use mosaik::jiff::{SignedDuration, Timestamp};
 use mosaik::{
     collections::{CollectionConfig, Map},
     testing::simulate,
@@ -12,7 +12,7 @@ use tracing::Level;
 
 use super::*;
 
-pub(super) fn now() -> DateTime<Utc> {
+pub(super) fn now() -> Timestamp {
     let Expiration::At(now) = Expiration::in_n_hours(0) else { unreachable!() };
     now
 }
@@ -97,9 +97,13 @@ fn end_of_collateral_is_warned_of_and_named_and_no_clock_is_blamed() {
     for cause in ["collateral_expired", "tcb_status"] {
         simulate(1, async |simulation| {
             let (log, nodes) = (NodeLog::listen_at(Level::INFO), simulation.nodes(3).await);
-            let lasts =
-                if cause == "tcb_status" { TimeDelta::days(30) } else { TimeDelta::seconds(15) };
-            let validity = Validity { from: now() - TimeDelta::days(1), until: now() + lasts };
+            let lasts = if cause == "tcb_status" {
+                SignedDuration::from_hours(30 * 24)
+            } else {
+                SignedDuration::from_secs(15)
+            };
+            let validity =
+                Validity { from: now() - SignedDuration::from_hours(24), until: now() + lasts };
             let collateral = TcbEvaluation { validity, ..TcbEvaluation::default() };
             let endorsements = collateral.endorsements();
 
@@ -139,7 +143,10 @@ fn end_of_collateral_is_warned_of_and_named_and_no_clock_is_blamed() {
 
 #[mosaik::network_test(sim)]
 async fn end_of_collateral_that_only_a_validator_has_is_reported(nodes: [Network; 2]) {
-    let validity = Validity { from: now() - TimeDelta::days(1), until: now() + TimeDelta::days(2) };
+    let validity = Validity {
+        from: now() - SignedDuration::from_hours(24),
+        until: now() + SignedDuration::from_hours(2 * 24),
+    };
     let store = TcbEvaluation { validity, ..TcbEvaluation::default() }.endorsements();
     let producer = nodes[0].streams().producer::<u64>();
     let producer =

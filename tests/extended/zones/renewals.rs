@@ -2,7 +2,7 @@
 
 use std::{error::Error, time::Duration};
 
-use chrono::TimeDelta;
+use mosaik::jiff::SignedDuration;
 use mosaik::{
     collections::{CollectionConfig, Map},
     futures::future::select_all,
@@ -19,13 +19,14 @@ use super::{refusals::now, *};
 /// Issues collateral, which from a time on revokes the processor 3.
 #[derive(Clone, Copy)]
 struct Manufacturer {
-    lasts: TimeDelta,
+    lasts: SignedDuration,
     revokes_at: Instant,
 }
 
 impl EndorsementSource for Manufacturer {
     async fn fetch(&self, _: &EndorsementRequest) -> Result<Vec<u8>, Box<dyn Error + Send + Sync>> {
-        let validity = Validity { from: now() - TimeDelta::hours(1), until: now() + self.lasts };
+        let validity =
+            Validity { from: now() - SignedDuration::from_hours(1), until: now() + self.lasts };
         let revoked = Vec::from_iter((Instant::now() >= self.revokes_at).then_some(3));
         Ok(TcbEvaluation { validity, revoked, ..TcbEvaluation::default() }.collateral())
     }
@@ -53,7 +54,12 @@ async fn boot(node: &Network, processor: u8, lifetime: Duration, source: Manufac
 
 /// Runs a stream and a map for some days, of which each ticket lasts one. The revocation comes after two
 /// thirds of them.
-fn run(days: u32, day: Duration, collateral_lasts: TimeDelta, config: fn(Tdx) -> CollectionConfig) {
+fn run(
+    days: u32,
+    day: Duration,
+    collateral_lasts: SignedDuration,
+    config: fn(Tdx) -> CollectionConfig,
+) {
     simulate(1, async |simulation| {
         let nodes = simulation.nodes(4).await;
         let revokes_at = Instant::now() + day * days * 2 / 3;
@@ -96,7 +102,9 @@ fn run(days: u32, day: Duration, collateral_lasts: TimeDelta, config: fn(Tdx) ->
 #[ignore = "long"]
 fn zone_runs_through_quick_renewals_without_a_pause() {
     // Collateral in its last three days is fetched at each refresh.
-    run(5, secs(360), TimeDelta::days(2), |_| CollectionConfig::default().zone("bids"));
+    run(5, secs(360), SignedDuration::from_hours(2 * 24), |_| {
+        CollectionConfig::default().zone("bids")
+    });
 }
 
 #[test]
@@ -104,5 +112,5 @@ fn zone_runs_through_quick_renewals_without_a_pause() {
 fn zone_runs_for_90_days_without_a_pause() {
     // In the zone the map would check its tickets several times a second, and this would take five hours.
     let config = |tdx| CollectionConfig::default().require_ticket(tdx);
-    run(90, secs(24 * 3600), TimeDelta::days(30), config);
+    run(90, secs(24 * 3600), SignedDuration::from_hours(30 * 24), config);
 }

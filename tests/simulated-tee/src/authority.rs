@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, str::FromStr, time::Duration};
 
-use chrono::{DateTime, TimeDelta, Utc};
+use mosaik::jiff::{SignedDuration, Timestamp};
 use p256::ecdsa::signature::Signer as _;
 use rsa::{
     pkcs8::EncodePublicKey,
@@ -36,22 +36,25 @@ const CRL_NUMBER: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.20");
 #[derive(Clone, Copy, Debug)]
 pub struct Validity {
     /// The beginning.
-    pub from: DateTime<Utc>,
+    pub from: Timestamp,
     /// The end.
-    pub until: DateTime<Utc>,
+    pub until: Timestamp,
 }
 
 impl Validity {
     /// From a month before this date until a month after it.
     #[must_use]
-    pub fn around(date: DateTime<Utc>) -> Self {
-        Self { from: date - TimeDelta::days(30), until: date + TimeDelta::days(30) }
+    pub fn around(date: Timestamp) -> Self {
+        Self {
+            from: date - SignedDuration::from_hours(30 * 24),
+            until: date + SignedDuration::from_hours(30 * 24),
+        }
     }
 
     /// The years from 2020 to 2049.
     #[must_use]
     pub fn long() -> Self {
-        let date = |year: i64| DateTime::from_timestamp((year - 1970) * 31_557_600, 0).unwrap();
+        let date = |year: i64| Timestamp::from_second((year - 1970) * 31_557_600).unwrap();
         Self { from: date(2020), until: date(2049) }
     }
 }
@@ -250,8 +253,8 @@ fn name(text: &str) -> Name {
     Name::from_str(&format!("CN={text},O=Simulated")).unwrap()
 }
 
-fn time(date: DateTime<Utc>) -> Time {
-    let since = Duration::from_secs(u64::try_from(date.timestamp()).unwrap());
+fn time(date: Timestamp) -> Time {
+    let since = Duration::from_secs(u64::try_from(date.as_second()).unwrap());
     Time::UtcTime(UtcTime::from_unix_duration(since).unwrap())
 }
 

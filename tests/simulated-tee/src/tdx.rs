@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use chrono::{DateTime, SecondsFormat, Utc};
+use mosaik::jiff::Timestamp;
 use mosaik::tee::{Endorsements, Platform, tdx::Tdx};
 use serde_json::json;
 use x509_cert::der::{
@@ -194,7 +194,7 @@ pub struct TcbEvaluation {
     /// The `tcbEvaluationDataNumber`.
     pub evaluation: u32,
     /// The dates of the updates of the firmware, oldest first. A processor that lacks one is out of date.
-    pub updates: Vec<DateTime<Utc>>,
+    pub updates: Vec<Timestamp>,
     /// The status of the latest firmware.
     pub status: &'static str,
     /// Flaws of that firmware.
@@ -231,7 +231,7 @@ impl TcbEvaluation {
     /// Returns the signed collateral as JSON.
     #[must_use]
     pub fn collateral(&self) -> Vec<u8> {
-        let date = |date: DateTime<Utc>| date.to_rfc3339_opts(SecondsFormat::Secs, true);
+        let date = |date: Timestamp| format!("{date:.0}");
         let (issued, next) = (date(self.validity.from), date(self.validity.until));
         let components =
             |versions: &[u8]| versions.iter().map(|svn| json!({ "svn": svn })).collect::<Vec<_>>();

@@ -33,8 +33,7 @@ pub(super) fn take(attrs: &mut Vec<Attribute>, errors: &mut Errors) -> Option<Ti
 
     match (options.expr("at"), options.expr("every"), timers.len()) {
         (Some(at), None, 1) if values::literal(at).is_some() => {
-            errors
-                .at(at, format!("`at` is an `Option<DateTime<Utc>>` from the state: write `{AT}`"));
+            errors.at(at, format!("`at` is an `Option<Timestamp>` from the state: write `{AT}`"));
             None
         }
         (Some(at), None, 1) => Some(TimerDue::At(Box::new(at.clone()))),

@@ -23,6 +23,7 @@ use crate::{
     },
     id::GroupId,
     schema::{EncodeError, Sent, check_sent, sealed},
+    system::clock,
     util::sync::Mutex,
 };
 
@@ -38,9 +39,7 @@ impl StoreOwner {
     pub(super) fn now_us(&self) -> u64 {
         match self {
             Self::Member { member, .. } => member.now_us(),
-            Self::Client(client) => {
-                client.connection.core.discovery().date().timestamp_micros().try_into().unwrap_or(0)
-            }
+            Self::Client(client) => clock::micros(client.connection.core.discovery().date()),
         }
     }
 }

@@ -30,6 +30,7 @@ use crate::{
     id::UniqueId,
     network::Network,
     schema::sealed::ZoneLabel,
+    system::clock,
     telemetry::Metered,
 };
 
@@ -196,7 +197,7 @@ impl StoreSpec<'_> {
 
 /// Returns this node's start time by its own clock. Peers read it from the node's record.
 fn life(network: &Network) -> u64 {
-    u64::try_from(network.discovery().me().started_at().timestamp_micros()).unwrap_or(0)
+    clock::micros(network.discovery().me().started_at())
 }
 
 impl Store {

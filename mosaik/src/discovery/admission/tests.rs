@@ -1,7 +1,7 @@
 //! Hellos between two catalogs, without a transport.
 
-use chrono::{DateTime, Utc};
 use iroh::SecretKey;
+use jiff::Timestamp;
 
 use super::*;
 use crate::{
@@ -30,7 +30,7 @@ pub(in crate::discovery) fn node_with(
     clock: Clock,
 ) -> Arc<DiscoveryState> {
     let key = SecretKey::from_bytes(&[seed; 32]);
-    let start = crate::discovery::version::micros(clock.now());
+    let start = crate::system::clock::micros(clock.now());
     let address = key.public().into();
     let shared =
         DiscoveryState::new(network.into(), key, clock, &Config::default(), start, address, |_| {});
@@ -91,7 +91,7 @@ async fn garbage_is_refused_and_missing_bodies_are_not() {
 struct Only(Ticket);
 
 impl CatalogGate for Only {
-    fn validate(&self, peer: &PeerEntry, _: DateTime<Utc>, _: &TicketRefusals) -> Verdict {
+    fn validate(&self, peer: &PeerEntry, _: Timestamp, _: &TicketRefusals) -> Verdict {
         if peer.tickets().contains_key(&self.0.id()) {
             Verdict::Valid(Expiration::Never)
         } else if self.lacks_tickets(peer) {

@@ -318,24 +318,24 @@ impl Want {
 mod tests {
     use std::time::Duration;
 
-    use chrono::{DateTime, Utc};
     use iroh::SecretKey;
+    use jiff::Timestamp;
 
     use super::*;
     use crate::{
         discovery::{
             catalog::{CatalogMergeOutcome, Effects, PeerUpdate, Rules},
             made_up_entries,
-            version::micros,
         },
         id::NetworkId,
         schema,
+        system::clock::micros,
     };
 
     #[test]
     fn the_summary_of_ten_thousand_peers_is_under_a_megabyte() {
         let network = NetworkId::from("large");
-        let now: DateTime<Utc> = "2026-01-01T00:00:00Z".parse().unwrap();
+        let now: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
         let spans = [Duration::from_secs(300), Duration::from_secs(50)];
         let rules = Rules::new(network, spans[0], spans[1]);
         let mut entries = made_up_entries(network, 10_001, now);
@@ -358,7 +358,7 @@ mod tests {
     #[test]
     fn only_the_parts_that_differ_are_compared_peer_by_peer() {
         let network = NetworkId::from("large");
-        let now: DateTime<Utc> = "2026-01-01T00:00:00Z".parse().unwrap();
+        let now: Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
         let date = micros(now);
         let spans = [Duration::from_secs(300), Duration::from_secs(50)];
         let entries: Vec<_> = made_up_entries(network, 1002, now).collect();

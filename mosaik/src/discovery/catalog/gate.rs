@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 
 use super::{
     capacity::RetentionPriority,
@@ -13,9 +13,9 @@ use crate::{
     discovery::{
         credential::{Denial, Expiration, REVIEW_INTERVAL, Verdict},
         entry::SignedPeerEntry,
-        version::micros,
     },
     id::PeerId,
+    system::clock::micros,
 };
 
 /// Applies the validators' verdicts to peers, and schedules their reviews.
@@ -34,7 +34,7 @@ impl PeerAdmissions {
         known: &mut CatalogPeer,
         entry: &SignedPeerEntry,
         verdict: Verdict,
-        now: DateTime<Utc>,
+        now: Timestamp,
     ) -> bool {
         let peer = *entry.id();
         let matter = known.entry().map(GateStatus::matter);
@@ -77,11 +77,7 @@ impl PeerAdmissions {
     }
 
     /// Checks that a peer is admitted at this date.
-    pub(super) fn check(
-        &self,
-        known: Option<&CatalogPeer>,
-        now: DateTime<Utc>,
-    ) -> Result<(), Denial> {
+    pub(super) fn check(&self, known: Option<&CatalogPeer>, now: Timestamp) -> Result<(), Denial> {
         if !self.gated {
             return Ok(());
         }

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 
 use super::{
     Catalog,
@@ -443,7 +443,7 @@ impl CatalogState {
         &mut self,
         entry: &SignedPeerEntry,
         verdict: Verdict,
-        now: DateTime<Utc>,
+        now: Timestamp,
         effects: &mut Effects,
     ) {
         if let Some(known) = self.known.get_mut(entry.id())
@@ -455,7 +455,7 @@ impl CatalogState {
     }
 
     /// Checks that a peer is admitted at this date.
-    pub(crate) fn admits(&self, peer: &PeerId, now: DateTime<Utc>) -> Result<(), Denial> {
+    pub(crate) fn admits(&self, peer: &PeerId, now: Timestamp) -> Result<(), Denial> {
         self.admissions.check(self.known.get(peer), now)
     }
 }

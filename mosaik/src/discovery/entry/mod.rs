@@ -15,8 +15,8 @@ use std::{
     time::Duration,
 };
 
-use chrono::{DateTime, Utc};
 use iroh::{EndpointAddr, SecretKey};
+use jiff::Timestamp;
 use semver::Version;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -211,19 +211,19 @@ impl PeerEntry {
     }
 
     /// When the peer last changed its record, by its own clock.
-    pub fn updated_at(&self) -> DateTime<Utc> {
+    pub fn updated_at(&self) -> Timestamp {
         self.update_version().updated_at()
     }
 
     /// When the peer started, by its own clock.
-    pub fn started_at(&self) -> DateTime<Utc> {
+    pub fn started_at(&self) -> Timestamp {
         self.update_version().started_at()
     }
 
     /// Returns the time since the peer started, or zero if its start is in the future by this
     /// node's clock. Simulated tests use the date of the simulation.
     pub fn uptime(&self) -> Duration {
-        (clock::now() - self.started_at()).to_std().unwrap_or_default()
+        clock::between(self.started_at(), clock::now())
     }
 
     /// The blake3 digest of the encoded record.

@@ -3,8 +3,8 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::{
-    discovery::{beat::Beat, credential::MAX_TICKETS_BYTES, refusal::Refusal, version::micros},
-    system::clock::Clock,
+    discovery::{beat::Beat, credential::MAX_TICKETS_BYTES, refusal::Refusal},
+    system::clock::{Clock, micros},
 };
 
 fn key(seed: u8) -> SecretKey {
@@ -280,10 +280,11 @@ fn record_with_too_many_addresses_is_refused() {
 
 #[test]
 fn the_uptime_goes_by_the_date_of_the_node_and_not_of_the_machine() {
-    let start: DateTime<Utc> = "2026-01-01T00:00:00Z".parse().unwrap();
+    let start: jiff::Timestamp = "2026-01-01T00:00:00Z".parse().unwrap();
     let version = PeerEntryVersion::new(micros(start), micros(start));
     let entry = PeerEntry::starting("net".into(), key(1).public().into(), version);
-    let at = |seconds| Clock::fixed(start + chrono::TimeDelta::seconds(seconds)).set_for_thread();
+    let at =
+        |seconds| Clock::fixed(start + jiff::SignedDuration::from_secs(seconds)).set_for_thread();
     let _later = at(7);
     assert_eq!(entry.uptime(), Duration::from_secs(7));
     let _earlier = at(-7);

@@ -18,9 +18,9 @@ async fn clock_skew_is_reported_on_both_sides() {
     let synced = right.discovery.sync_with(fast.id()).await;
     assert!(matches!(synced, Err(Error::ClockSkew(skew)) if skew.peer == fast.id()), "{synced:?}");
     let here = skew_of(&right, &fast).await;
-    assert!((119..=120).contains(&(here.theirs - here.ours).num_seconds()), "{here}");
+    assert!((119..=120).contains(&here.theirs.duration_since(here.ours).as_secs()), "{here}");
     let there = skew_of(&fast, &right).await;
-    assert!((119..=121).contains(&(there.ours - there.theirs).num_seconds()), "{there}");
+    assert!((119..=121).contains(&there.ours.duration_since(there.theirs).as_secs()), "{there}");
     assert!(!right.knows(&fast), "what is dated in the future is not believed");
     assert!(right.discovery.refusals().of(Refusal::Future) > 0);
 }
@@ -37,9 +37,9 @@ async fn clock_change_at_runtime_is_reported() {
     jump(120);
     wrong.discovery.add_tags("from the future");
     let here = skew_of(&right, &wrong).await;
-    assert!((here.theirs - here.ours).num_seconds() > 50);
+    assert!(here.theirs.duration_since(here.ours).as_secs() > 50);
     let there = skew_of(&wrong, &right).await;
-    assert!((there.ours - there.theirs).num_seconds() > 50, "{there}");
+    assert!(there.ours.duration_since(there.theirs).as_secs() > 50, "{there}");
 }
 
 #[tokio::test(start_paused = true)]
@@ -114,7 +114,7 @@ async fn node_started_an_hour_ahead_is_accepted_after_clock_fix() {
 async fn stored_start_in_the_future_is_discarded() {
     let world = World::new(451);
     let right = world.node(1, Config::builder());
-    let start = version::micros(world.clock.now() + 60 * MINUTE);
+    let start = crate::system::clock::micros(world.clock.now() + 60 * MINUTE);
     let key = SecretKey::from_bytes(&[2; 32]);
     let with = Config::builder().with_bootstrap(right.id());
     let again = world.node_started(start, "net", key, with);

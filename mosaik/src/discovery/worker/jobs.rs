@@ -18,10 +18,9 @@ use crate::{
         reach::PeerConnector,
         request::{DiscoveryRequest, send_request},
         skew::ClockSkew,
-        version::micros,
     },
     id::PeerId,
-    system::tasks::Tasks,
+    system::{clock::micros, tasks::Tasks},
     transport::Link,
 };
 

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 use tokio::{
     sync::{
         Semaphore,
@@ -35,7 +35,7 @@ const MAX_PROBES: usize = 8;
 /// A peer that has not connected since a call wanted it, or since its connection timed out.
 struct SilentPeer {
     /// Identifies the run of the peer.
-    started_at: DateTime<Utc>,
+    started_at: Timestamp,
     /// The time from which it counts as unreachable.
     deadline: Instant,
     next_probe: Instant,

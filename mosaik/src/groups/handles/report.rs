@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -24,6 +24,7 @@ use crate::{
     },
     id::PeerId,
     schema::declaration::{Declaration, Declarations},
+    system::clock,
 };
 
 /// The declaration and the state of a member of a group or collection.
@@ -116,7 +117,8 @@ pub struct ServicesReport {
     /// The number of keys that the group keeps for `once`.
     pub keys: u64,
     /// On the leader: each timer with its next deadline, if it has one.
-    pub timers: Vec<(String, Option<DateTime<Utc>>)>,
+    #[serde(with = "crate::schema::date::named")]
+    pub timers: Vec<(String, Option<Timestamp>)>,
     /// The outboxes or topics.
     pub outboxes: Vec<OutboxReport>,
     /// The timers, and the last subscriber of each outbox, that are a minute or more behind; `None` if none is.
@@ -294,9 +296,7 @@ fn services(core: &MemberState, leads: bool) -> ServicesReport {
     let delays = delays(core, &deadlines);
 
     let ahead_us = core.clock().ahead_us();
-    let date = |due_us: u64| {
-        DateTime::from_timestamp_micros(i64::try_from(due_us.saturating_sub(ahead_us)).ok()?)
-    };
+    let date = |due_us: u64| clock::from_micros(due_us.saturating_sub(ahead_us));
     ServicesReport {
         blocking_cursors: FullCause::of(core).cursors,
         delays: (!delays.is_empty()).then_some(delays),
@@ -304,7 +304,7 @@ fn services(core: &MemberState, leads: bool) -> ServicesReport {
         keys: core.monitors().keys.usage().count as u64,
         timers: deadlines
             .into_iter()
-            .map(|(name, due_us)| (name.into(), due_us.and_then(date)))
+            .map(|(name, due_us)| (name.into(), due_us.map(date)))
             .collect(),
         outboxes: core.service::<Outboxes>().all().iter().map(|outbox| outbox.report()).collect(),
     }

@@ -4,8 +4,8 @@
 use std::{future::Future, sync::Arc};
 
 use bytes::Bytes;
-pub use chrono::{DateTime, Utc};
 use futures::future::Either;
+pub use jiff::Timestamp;
 
 pub use super::{
     builder::GroupBuilder,
@@ -200,7 +200,7 @@ pub fn is_timer(ctx: &ApplyContext) -> bool {
 }
 
 /// Like [`is_timer`], if the timer's deadline has come.
-pub fn is_due(ctx: &ApplyContext, deadline: impl FnOnce() -> Option<DateTime<Utc>>) -> bool {
+pub fn is_due(ctx: &ApplyContext, deadline: impl FnOnce() -> Option<Timestamp>) -> bool {
     ctx.is_timer() && deadline().is_some_and(|deadline| deadline <= ctx.timestamp())
 }
 

@@ -5,14 +5,15 @@ pub(crate) mod skipped;
 
 use std::{cmp::Ordering, fmt, str::FromStr, time::Duration};
 
-use chrono::{DateTime, Utc};
 use imbl::{OrdMap, Vector};
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use self::{
     command::{OutboxOperation, OutboxResponse},
     skipped::{MAX_NAMES_WITH_MARKS, PREFIX, SkipMark},
 };
+use crate::system::clock;
 
 /// The most named subscribers of an outbox. A further name is refused.
 pub(crate) const MAX_SUBSCRIBERS: usize = 1024;
@@ -53,9 +54,8 @@ impl Offset {
     /// Returns the group's time at the item's command. Since offsets only grow, it stays ahead after
     /// [`Group::reset_time`](crate::Group::reset_time).
     #[must_use]
-    pub fn timestamp(self) -> DateTime<Utc> {
-        let time = i64::try_from(self.time_us).ok().and_then(DateTime::from_timestamp_micros);
-        time.unwrap_or(DateTime::<Utc>::MAX_UTC)
+    pub fn timestamp(self) -> Timestamp {
+        clock::from_micros(self.time_us)
     }
 }
 

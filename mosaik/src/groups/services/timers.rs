@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 use tokio::{
     sync::watch,
     time::{Instant, sleep},
@@ -26,7 +26,7 @@ use crate::{
     },
     id::Digest,
     schema::{self, evolution::Fidelity, sealed},
-    system::panics::guarded,
+    system::{clock, panics::guarded},
     util::{backoff::Backoff, sync::Mutex},
 };
 
@@ -165,7 +165,7 @@ enum ErasedDue {
 
 /// A deadline that follows from the state. It runs the user's code, which may panic.
 trait StateDeadline: Send + Sync {
-    fn next(&self) -> Option<DateTime<Utc>>;
+    fn next(&self) -> Option<Timestamp>;
 
     /// Takes the present state, and returns the work of [`TimerSchedule::trial`].
     fn trial(&self, ctx: ApplyContext) -> Box<dyn FnOnce() -> Option<u32> + Send>;
@@ -174,11 +174,11 @@ trait StateDeadline: Send + Sync {
 struct TypedDeadline<M: StateMachine> {
     state: PublishedState<M>,
     command: M::Command,
-    at: fn(&M) -> Option<DateTime<Utc>>,
+    at: fn(&M) -> Option<Timestamp>,
 }
 
 impl<M: StateMachine> StateDeadline for TypedDeadline<M> {
-    fn next(&self) -> Option<DateTime<Utc>> {
+    fn next(&self) -> Option<Timestamp> {
         self.state.read(|state, _| (self.at)(state))
     }
 
@@ -252,9 +252,8 @@ impl TimerSchedule {
         Ok(match &timer.due {
             ErasedDue::At(at) => guarded(|| at.next())?.map(|at| {
                 // Rounded up, since the command compares it with a time in whole microseconds.
-                let is_between = at.timestamp_subsec_nanos() % 1000 != 0;
-                let date_us =
-                    u64::try_from(at.timestamp_micros()).unwrap_or(0) + u64::from(is_between);
+                let is_between = at.subsec_nanosecond() % 1000 != 0;
+                let date_us = clock::micros(at) + u64::from(is_between);
                 date_us.saturating_add(ahead_us)
             }),
             ErasedDue::Every(period) => {

@@ -29,12 +29,12 @@ use crate::{
         },
         health::event::{GroupEvent, MembershipReason},
         types::{
-            error::Error,
+            error::OperateError,
             ids::{MemberId, precedence},
         },
     },
     id::{PeerId, UniqueId},
-    system::clock::to_delta,
+    system::clock,
     transport::CloseReason,
 };
 
@@ -254,7 +254,7 @@ impl Worker {
         &mut self,
         node: &RaftNode,
         peer: PeerId,
-        done: oneshot::Sender<Result<(), Error>>,
+        done: oneshot::Sender<Result<(), OperateError>>,
     ) {
         let member = node.current_view().members.iter().find(|id| id.is_of(&peer)).copied();
         let Some(member) = member else {
@@ -264,8 +264,9 @@ impl Worker {
             // An operator asks all groups of a family, most of which have never had the node.
             let is_done = was_former || self.cx.config().is_instance();
             // The caller may have stopped waiting.
-            let _ =
-                done.send(is_done.then_some(()).ok_or(Error::Unsuitable(peer, "it is no member")));
+            let _ = done.send(
+                is_done.then_some(()).ok_or(OperateError::Unsuitable(peer, "it is no member")),
+            );
             return;
         };
 
@@ -344,7 +345,7 @@ impl Worker {
     /// Returns true if the tickets of this node and of all bonded peers stay valid for `span`.
     pub(super) fn are_tickets_valid_for(&self, span: Duration) -> bool {
         let auth = self.cx.config().auth();
-        let date = self.cx.discovery.date() + to_delta(span);
+        let date = clock::after(self.cx.discovery.date(), span);
         let peers = self.cx.bonds.bonds().into_iter().map(|bond| bond.peer());
         peers.chain([self.cx.core.local()]).all(|peer| {
             let verdict = spec::verdict(auth, &self.cx.discovery, &peer);

@@ -22,7 +22,7 @@ use crate::{
         },
     },
     id::PeerId,
-    system::clock::{Clock, to_delta},
+    system::clock::{self, Clock},
     tickets::{self, TicketValidator},
 };
 
@@ -53,7 +53,7 @@ pub(super) fn formation(core: &MemberState, clock: &Clock) -> formation::Config 
     formation.replays = config.replays();
     formation.timing = timing(config);
     formation.bootstrap_delay = consensus.bootstrap_delay;
-    formation.date_us = u64::try_from(clock.now().timestamp_micros()).unwrap_or(0);
+    formation.date_us = clock::micros(clock.now());
 
     // A lease is a few round trips.
     let lease = consensus.lease();
@@ -241,7 +241,8 @@ pub(super) fn verdict_with_leeway(
     match verdict(validators, discovery, peer)? {
         Verdict::Invalid => {
             let catalog = discovery.catalog();
-            let date = discovery.date() - to_delta(discovery.max_time_drift());
+            let date = discovery.date().checked_sub(discovery.max_time_drift());
+            let date = date.unwrap_or(jiff::Timestamp::MIN);
             Some(tickets::verdict_at(validators, catalog.get(peer)?, date))
         }
         verdict => Some(verdict),

@@ -57,7 +57,7 @@ impl Inspector {
         };
 
         let rtt = started.elapsed();
-        let clock_offset_ms = theirs.saturating_sub((date + rtt / 2).timestamp_millis());
+        let clock_offset_ms = theirs.saturating_sub((date + rtt / 2).as_millisecond());
         Ok(Pong { rtt, clock_offset_ms })
     }
 

@@ -144,7 +144,7 @@ impl Inspector {
             labels: entry.labels().clone(),
             tags: entry.tags().iter().filter(|tag| !of_labels.contains(tag)).copied().collect(),
             roles: roles::of_peer(roles, entry, survey),
-            started_ms: entry.started_at().timestamp_millis(),
+            started_ms: entry.started_at().as_millisecond(),
             rtt_ms: rtt.map(|rtt| tenths(rtt.as_secs_f64() * 1000.0)),
             tcp_peers: report.map(|report| report.tcp_peers.clone()).unwrap_or_default(),
             has_reported: response.is_some_and(|response| response.is_ok()),

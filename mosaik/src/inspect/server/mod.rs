@@ -190,7 +190,7 @@ impl InspectServer {
     ) -> Result<(InspectResponse, Option<Feed>), InspectRefusal> {
         let response = match request {
             InspectRequest::Ping => {
-                InspectResponse::Pong(self.parts.discovery.date().timestamp_millis())
+                InspectResponse::Pong(self.parts.discovery.date().as_millisecond())
             }
             _ if !self.parts.is_open && operator != self.local() => {
                 return Err(InspectRefusal::Disabled);

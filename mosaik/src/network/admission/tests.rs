@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use chrono::{DateTime, TimeDelta};
 use futures::StreamExt;
 use iroh::SecretKey;
+use jiff::{SignedDuration, Timestamp};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::*;
@@ -37,7 +37,7 @@ impl TicketValidator for Word {
     fn validate(&self, ticket: &[u8], _: &PeerEntry) -> Result<Expiration, InvalidTicket> {
         let text = std::str::from_utf8(ticket).map_err(|_| InvalidTicket)?;
         let (word, date) = text.trim_end().split_once(' ').ok_or(InvalidTicket)?;
-        let date = date.parse().ok().and_then(|seconds| DateTime::from_timestamp(seconds, 0));
+        let date = date.parse().ok().and_then(|seconds| Timestamp::from_second(seconds).ok());
         date.filter(|_| word == self.0).map(Expiration::At).ok_or(InvalidTicket)
     }
 }
@@ -49,15 +49,16 @@ struct World {
 
 impl World {
     fn new(seed: u64) -> Self {
-        let clock = Clock::starting_at(DateTime::UNIX_EPOCH + TimeDelta::days(20_000));
+        let clock =
+            Clock::starting_at(Timestamp::UNIX_EPOCH + SignedDuration::from_hours(20_000 * 24));
         Self { net: SimNet::new(seed, SimConfig::default()), clock }
     }
 
     /// A ticket that is good for so many seconds; as large as one that nobody passes on, if wanted.
     fn ticket(&self, seconds: i64, large: bool) -> Ticket {
-        let date = self.clock.now() + TimeDelta::seconds(seconds);
+        let date = self.clock.now() + SignedDuration::from_secs(seconds);
         let rest = " ".repeat(if large { 20_000 } else { 0 });
-        let text = format!("open {}{rest}", date.timestamp());
+        let text = format!("open {}{rest}", date.as_second());
         Ticket::new(Word("").class(), text.into_bytes().into())
     }
 

@@ -2,8 +2,8 @@
 
 use std::{future::Future, time::Duration};
 
-use chrono::{DateTime, TimeDelta};
 use futures::future::LocalBoxFuture;
+use jiff::{SignedDuration, Timestamp};
 use tokio::{
     runtime::{Builder, Runtime},
     time::Instant,
@@ -88,7 +88,9 @@ impl Simulation {
     pub(super) fn new(seed: u64) -> Self {
         Self {
             net: SimNet::new(seed, SimConfig::default()),
-            date: Clock::starting_at(DateTime::UNIX_EPOCH + TimeDelta::days(FIRST_DAY)),
+            date: Clock::starting_at(
+                Timestamp::UNIX_EPOCH + SignedDuration::from_hours(FIRST_DAY * 24),
+            ),
             seed,
             started: Instant::now(),
         }

@@ -57,7 +57,7 @@ fn clocks_are_set_per_node() {
             nodes[i].discovery().add_tags("now");
             nodes[i].discovery().me().updated_at()
         });
-        assert_eq!((dates[0] - dates[1]).num_seconds(), 30);
+        assert_eq!(dates[0].duration_since(dates[1]).as_secs(), 30);
     });
 }
 

@@ -293,7 +293,7 @@ fn default_is_serdes_or_is_refused_whatever_is_beside_it() {
     assert_defaults_beside::<u8>(rng);
     assert_defaults_beside::<Result<(), String>>(rng);
     assert_defaults_beside::<Vec<u8>>(rng);
-    assert_defaults_beside::<(bool, chrono::NaiveDate)>(rng);
+    assert_defaults_beside::<(bool, jiff::civil::Date)>(rng);
     assert_defaults_beside::<crate::schema::json::Json<Value>>(rng);
 }
 

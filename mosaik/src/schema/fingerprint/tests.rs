@@ -169,7 +169,7 @@ fn golden_fingerprints() {
             "5e7e9b0700f90623620c576a061e22b2e8cf3c0fa30d59b58a12cd7b5dafee7c",
         ),
         (
-            fingerprint::<chrono::DateTime<chrono::Utc>>(),
+            fingerprint::<jiff::Timestamp>(),
             "1f4057d21b3241da685c7dbde3d59022b55a1c90a755b9c1e9adc94f9a7b4281",
         ),
         (

@@ -337,7 +337,7 @@ fn types_of_others_are_fine() {
     assert_sound::<(bytes::Bytes, PathBuf, std::ffi::CString, Box<[u8]>, std::sync::Arc<str>)>();
     assert_sound::<(SocketAddr, std::net::IpAddr, Duration, SystemTime, char, usize, i128)>();
     assert_sound::<(std::num::NonZeroU8, std::ops::Range<u32>, Result<u8, String>, [u8; 32])>();
-    assert_sound::<(chrono::DateTime<chrono::Utc>, chrono::NaiveDate, chrono::TimeDelta)>();
+    assert_sound::<(jiff::Timestamp, jiff::civil::Date, jiff::SignedDuration)>();
     assert_sound::<(semver::Version, iroh::PublicKey, iroh::EndpointAddr, iroh::Signature)>();
     assert_sound::<(HashMap<u8, HashSet<String>>, imbl::OrdMap<u8, imbl::Vector<Option<()>>>)>();
     assert_sound::<Schema>();

@@ -1,6 +1,6 @@
 //! Tickets that expire.
 
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 
 use crate::{
     discovery::{
@@ -26,11 +26,11 @@ impl TicketValidator for Dated {
 
     fn validate(&self, ticket: &[u8], _: &PeerEntry) -> Result<Expiration, InvalidTicket> {
         let date = std::str::from_utf8(ticket).map_err(|_| InvalidTicket)?;
-        let date: DateTime<Utc> = date.parse().map_err(|_| InvalidTicket)?;
+        let date: Timestamp = date.parse().map_err(|_| InvalidTicket)?;
         Ok(Expiration::At(date))
     }
 }
 
-pub(in crate::streams) fn valid_until(date: DateTime<Utc>) -> Ticket {
-    Ticket::new("dated".into(), date.to_rfc3339().into())
+pub(in crate::streams) fn valid_until(date: Timestamp) -> Ticket {
+    Ticket::new("dated".into(), date.to_string().into())
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 use serde::{
     Deserialize, Deserializer,
     de::{MapAccess, Visitor},
@@ -10,6 +10,7 @@ use serde::{
 use serde_json::Value;
 
 use super::refusal::JwtRefusal;
+use crate::system::clock;
 
 /// The claims of a token, without duplicate names.
 #[derive(Clone, Debug, PartialEq)]
@@ -49,12 +50,12 @@ impl Claims {
     }
 
     /// A date, which is written as seconds since 1970.
-    pub(super) fn date(&self, name: &str) -> Result<Option<DateTime<Utc>>, JwtRefusal> {
+    pub(super) fn date(&self, name: &str) -> Result<Option<Timestamp>, JwtRefusal> {
         let Some(value) = self.get(name) else { return Ok(None) };
         let seconds = value.as_f64().ok_or(JwtRefusal::Date)?;
         // An `f64` has millisecond precision over the whole range of dates.
-        let date = DateTime::from_timestamp_millis((seconds * 1000.0) as i64);
-        date.map(Some).ok_or(JwtRefusal::Date)
+        let micros = ((seconds * 1000.0) as i64).checked_mul(1000).ok_or(JwtRefusal::Date)?;
+        Ok(Some(clock::from_micros(micros)))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Issuing tokens.
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use chrono::{DateTime, TimeDelta, Utc};
+use jiff::{SignedDuration, Timestamp};
 use serde_json::{Map, Value, json};
 
 use super::{Jwt, keys::SigningKey};
@@ -20,7 +20,7 @@ pub struct JwtTicketBuilder {
     key: SigningKey,
     claims: Map<String, Value>,
     /// Measured from the time at which each ticket is built.
-    lifetime: Option<TimeDelta>,
+    lifetime: Option<SignedDuration>,
 }
 
 impl JwtTicketBuilder {
@@ -79,21 +79,21 @@ impl JwtTicketBuilder {
 
     /// Sets the lifetime, measured from the time at which each ticket is built.
     #[must_use]
-    pub fn expires_in(mut self, span: impl Into<TimeDelta>) -> Self {
+    pub fn expires_in(mut self, span: SignedDuration) -> Self {
         self.claims.remove("exp");
-        self.lifetime = Some(span.into());
+        self.lifetime = Some(span);
         self
     }
 
     /// Sets the time of issue, `iat`.
     #[must_use]
-    pub fn issued_at(self, date: DateTime<Utc>) -> Self {
+    pub fn issued_at(self, date: Timestamp) -> Self {
         self.dated("iat", date)
     }
 
     /// Sets the start of validity, `nbf`.
     #[must_use]
-    pub fn not_before(self, date: DateTime<Utc>) -> Self {
+    pub fn not_before(self, date: Timestamp) -> Self {
         self.dated("nbf", date)
     }
 
@@ -104,8 +104,8 @@ impl JwtTicketBuilder {
         self
     }
 
-    fn dated(self, name: &str, date: DateTime<Utc>) -> Self {
-        self.claim(name, date.timestamp())
+    fn dated(self, name: &str, date: Timestamp) -> Self {
+        self.claim(name, date.as_second())
     }
 
     /// Signs a ticket for `peer`.
@@ -114,10 +114,10 @@ impl JwtTicketBuilder {
         let now = clock::now();
         let mut claims = self.claims.clone();
         if let Some(lifetime) = self.lifetime {
-            let until = now.checked_add_signed(lifetime).unwrap_or(DateTime::<Utc>::MAX_UTC);
-            claims.insert("exp".into(), until.timestamp().into());
+            let until = clock::after(now, lifetime);
+            claims.insert("exp".into(), until.as_second().into());
         }
-        claims.entry("iat").or_insert_with(|| now.timestamp().into());
+        claims.entry("iat").or_insert_with(|| now.as_second().into());
         claims.entry("sub").or_insert_with(|| peer.to_string().into());
         Ticket::new(Jwt::CLASS, sign(&self.key, &Value::Object(claims)).into())
     }

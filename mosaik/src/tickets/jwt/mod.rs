@@ -13,7 +13,7 @@ mod token;
 
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 
-use chrono::{DateTime, TimeDelta, Utc};
+use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
 use self::{claims::Claims, refusal::JwtRefusal};
@@ -26,11 +26,15 @@ pub use self::{
     keys::{JwtAlgorithm, JwtKeyError, SigningKey, VerifyingKey},
 };
 use super::{Expiration, InvalidTicket, TicketClass, TicketValidator, cache::Cache};
-use crate::{discovery::PeerEntry, id::UniqueId, system::clock};
+use crate::{
+    discovery::PeerEntry,
+    id::UniqueId,
+    system::clock::{self, after},
+};
 
 /// The time by which an issuer's clock may be ahead of this node's. Beyond it, a token is refused
 /// as `not_yet_valid`.
-const LEEWAY: TimeDelta = TimeDelta::seconds(5);
+const LEEWAY: SignedDuration = SignedDuration::from_secs(5);
 
 /// The claims that [`Jwt::require_spec_claims`] requires.
 const SPEC_CLAIMS: [&str; 5] = ["iss", "sub", "aud", "exp", "nbf"];
@@ -53,7 +57,7 @@ const SPEC_CLAIMS: [&str; 5] = ["iss", "sub", "aud", "exp", "nbf"];
 /// ```
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> anyhow::Result<()> {
-/// use mosaik::{Network, tickets::{Duration, EdDsaSigningKey, Jwt, JwtTicketBuilder}};
+/// use mosaik::{Network, jiff::SignedDuration, tickets::{EdDsaSigningKey, Jwt, JwtTicketBuilder}};
 ///
 /// # let (here, there) = (
 /// #     Network::builder("jwt-docs").offline().build().await?,
@@ -64,7 +68,7 @@ const SPEC_CLAIMS: [&str; 5] = ["iss", "sub", "aud", "exp", "nbf"];
 /// let members = Jwt::with_key(key.verifying_key()).allow_issuer("office");
 /// let producer = here.streams().producer::<String>().require_ticket(members).build()?;
 ///
-/// let office = JwtTicketBuilder::new(key).issuer("office").expires_in(Duration::hours(8));
+/// let office = JwtTicketBuilder::new(key).issuer("office").expires_in(SignedDuration::from_hours(8));
 /// there.discovery().add_ticket(office.build(&there.local().id()))?;
 /// let mut consumer = there.streams().consume::<String>();
 /// producer.send("come in".into()).await?;
@@ -279,7 +283,7 @@ impl Jwt {
         if self.claims.iter().all(equals) { Ok(()) } else { Err(JwtRefusal::Claim) }
     }
 
-    fn check_dates(&self, claims: &Claims, now: DateTime<Utc>) -> Result<Expiration, JwtRefusal> {
+    fn check_dates(&self, claims: &Claims, now: Timestamp) -> Result<Expiration, JwtRefusal> {
         let mut until = match claims.date("exp")? {
             Some(date) if date <= now => return Err(JwtRefusal::Expired),
             Some(date) => Expiration::At(date),
@@ -288,15 +292,11 @@ impl Jwt {
         };
 
         let issued = claims.date("iat")?;
-        let is_ahead = |date: Option<DateTime<Utc>>| date.is_some_and(|date| date > now + LEEWAY);
+        let is_ahead = |date: Option<Timestamp>| date.is_some_and(|date| date > now + LEEWAY);
         if is_ahead(claims.date("nbf")?) || is_ahead(issued) {
             return Err(JwtRefusal::NotYetValid);
         }
 
-        let after = |date: DateTime<Utc>, span: Duration| {
-            let span = TimeDelta::from_std(span).unwrap_or(TimeDelta::MAX);
-            date.checked_add_signed(span).unwrap_or(DateTime::<Utc>::MAX_UTC)
-        };
         if self.max_lifetime.is_some_and(|span| until > Expiration::At(after(now, span))) {
             return Err(JwtRefusal::Lifetime);
         }

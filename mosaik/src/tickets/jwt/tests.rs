@@ -6,8 +6,8 @@ use base64::{
     Engine,
     engine::general_purpose::{STANDARD, URL_SAFE, URL_SAFE_NO_PAD},
 };
-use chrono::{DateTime, TimeDelta, Utc};
 use iroh::SecretKey;
+use jiff::{SignedDuration, Timestamp};
 use jsonwebtoken::{DecodingKey, crypto::rust_crypto::DEFAULT_PROVIDER};
 use serde_json::json;
 
@@ -24,8 +24,8 @@ fn peer(seed: u8) -> PeerEntry {
     PeerEntry::new("net", SecretKey::from_bytes(&[seed; 32]).public())
 }
 
-fn at(seconds: i64) -> DateTime<Utc> {
-    DateTime::from_timestamp(1_800_000_000 + seconds, 0).unwrap()
+fn at(seconds: i64) -> Timestamp {
+    Timestamp::from_second(1_800_000_000 + seconds).unwrap()
 }
 
 /// Issues tickets that are good for an hour.
@@ -187,7 +187,7 @@ fn dates_are_checked_against_the_validating_node_clock() {
     assert_eq!(validate(&young, &ticket, 60), Err("too_old"));
 
     let _date = Clock::fixed(at(0)).set_for_thread();
-    let lasting = JwtTicketBuilder::new(SECRET).expires_in(TimeDelta::hours(2));
+    let lasting = JwtTicketBuilder::new(SECRET).expires_in(SignedDuration::from_hours(2));
     assert_eq!(validate(&jwt(), &lasting.build(peer(1).id()), 0), Ok(at(7200).into()));
 }
 

@@ -31,7 +31,7 @@ pub mod tdx;
 
 use std::sync::Arc;
 
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 
 #[cfg(feature = "download")]
 pub use self::endorsements::Downloader;
@@ -69,7 +69,7 @@ pub(crate) fn issue(
     peer: &PeerEntry,
     source: &dyn EvidenceSource,
     endorsements: &Endorsements,
-    (now, until): (DateTime<Utc>, Expiration),
+    (now, until): (Timestamp, Expiration),
 ) -> Result<Ticket, EvidenceError> {
     let platform = source.platform()?;
     let (_, is_enabled) = platform.feature();

@@ -5,34 +5,34 @@ use std::{
     time::Duration,
 };
 
-use chrono::{DateTime, TimeDelta, Utc};
+use jiff::{SignedDuration, Timestamp};
 
 use super::{
     Platform,
     refusal::TeeRefusal,
-    statement::{Statement, TicketBody, date},
+    statement::{Statement, TicketBody},
 };
 use crate::{
     discovery::{PeerEntry, credential::Expiration},
     id::UniqueId,
-    system::clock::{self, to_delta},
+    system::clock::{self},
     tickets::cache::Cache,
 };
 
 /// The time by which a peer's clock may be ahead of this node's.
 /// Beyond it, a ticket is refused as `not_yet_valid`.
-const LEEWAY: TimeDelta = TimeDelta::seconds(5);
+const LEEWAY: SignedDuration = SignedDuration::from_secs(5);
 /// The most tickets of one platform that a peer may show. Each takes milliseconds to verify.
 /// A peer with more is refused as `too_many_tickets`.
 const MAX_TICKETS: usize = 4;
 /// The time for which a refusal is cached: it may depend on the date.
-const REFUSED_FOR: TimeDelta = TimeDelta::seconds(60);
+const REFUSED_FOR: SignedDuration = SignedDuration::from_secs(60);
 
 /// Limits on the age and the lifetime of tickets.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AgeLimits {
     pub(super) max_age: Option<Duration>,
-    pub(super) not_before: Option<DateTime<Utc>>,
+    pub(super) not_before: Option<Timestamp>,
     pub(super) max_lifetime: Option<Duration>,
 }
 
@@ -42,7 +42,7 @@ impl AgeLimits {
         &self,
         statement: &Statement,
         peer: &PeerEntry,
-        now: DateTime<Utc>,
+        now: Timestamp,
     ) -> Result<Expiration, TeeRefusal> {
         if statement.peer != *peer.id() {
             return Err(TeeRefusal::OtherPeer);
@@ -51,8 +51,8 @@ impl AgeLimits {
             return Err(TeeRefusal::OtherNetwork);
         }
 
-        let issued_at = date(statement.issued_at)?;
-        let mut until = statement.expires_at()?;
+        let issued_at = clock::from_micros(statement.issued_at);
+        let mut until = statement.expires_at();
         if until.is_expired_at(now) {
             return Err(TeeRefusal::Expired);
         }
@@ -60,10 +60,7 @@ impl AgeLimits {
             return Err(TeeRefusal::NotYetValid);
         }
 
-        let after = |span: Duration| {
-            let end = issued_at.checked_add_signed(to_delta(span));
-            Expiration::At(end.unwrap_or(DateTime::<Utc>::MAX_UTC))
-        };
+        let after = |span: Duration| Expiration::At(clock::after(issued_at, span));
         if self.max_lifetime.is_some_and(|span| until > after(span)) {
             return Err(TeeRefusal::Lifetime);
         }
@@ -80,7 +77,7 @@ impl AgeLimits {
         let millis = |span: Duration| span.as_millis().to_string();
         let options = [
             ("max_age", self.max_age.map(millis)),
-            ("not_before", self.not_before.map(|date| date.timestamp_micros().to_string())),
+            ("not_before", self.not_before.map(|date| date.as_microsecond().to_string())),
             ("max_lifetime", self.max_lifetime.map(millis)),
         ];
         options.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
@@ -99,8 +96,8 @@ pub(super) fn signature(platform: Platform, mut options: Vec<(&'static str, Stri
 /// The result of verifying a ticket's evidence, and the dates between which it holds.
 #[derive(Debug)]
 pub(super) struct Verification<V> {
-    from: DateTime<Utc>,
-    until: DateTime<Utc>,
+    from: Timestamp,
+    until: Timestamp,
     outcome: Result<V, TeeRefusal>,
 }
 
@@ -129,8 +126,8 @@ impl<V> TicketPolicy<V> {
         &self,
         (platform, ticket, peer): (Platform, &[u8], &PeerEntry),
         changes: u64,
-        verify: impl FnOnce(&[u8], &[u8; 64], DateTime<Utc>) -> Result<(V, DateTime<Utc>), TeeRefusal>,
-        accept: impl FnOnce(&V, DateTime<Utc>) -> Result<Expiration, TeeRefusal>,
+        verify: impl FnOnce(&[u8], &[u8; 64], Timestamp) -> Result<(V, Timestamp), TeeRefusal>,
+        accept: impl FnOnce(&V, Timestamp) -> Result<Expiration, TeeRefusal>,
     ) -> Result<Expiration, TeeRefusal> {
         let now = clock::now();
         if peer.tickets_of(platform.ticket_class()).count() > MAX_TICKETS {
@@ -185,7 +182,7 @@ macro_rules! age_setters {
 
         /// Refuses tickets that were issued before this date.
         #[must_use]
-        pub const fn not_before(mut self, date: chrono::DateTime<chrono::Utc>) -> Self {
+        pub const fn not_before(mut self, date: jiff::Timestamp) -> Self {
             self.policy.limits.not_before = Some(date);
             self
         }
@@ -208,7 +205,7 @@ mod tests {
     #[test]
     fn evidence_is_verified_again_only_at_its_expiry_or_with_new_endorsements() {
         let peer = PeerEntry::new("net", iroh::SecretKey::from_bytes(&[1; 32]).public());
-        let hour = |hour: i64| DateTime::UNIX_EPOCH + TimeDelta::hours(hour);
+        let hour = |hour: i64| Timestamp::UNIX_EPOCH + SignedDuration::from_hours(hour);
         let statement = Statement::of(&peer, hour(0), Expiration::Never);
         let ticket =
             TicketBody { statement, evidence: "evidence".into() }.into_ticket(Platform::Tdx);

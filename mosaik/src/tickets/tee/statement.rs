@@ -1,7 +1,7 @@
 //! The statement in a ticket, and the report data that bind evidence to it.
 
 use bytes::Bytes;
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::{Platform, refusal::TeeRefusal};
@@ -12,6 +12,7 @@ use crate::{
     },
     id::{PeerId, Tag},
     schema,
+    system::clock,
 };
 
 /// The first byte of each ticket: how the rest is written.
@@ -40,16 +41,16 @@ pub(super) struct NodeClaims {
 
 impl Statement {
     /// A statement about the peer of this entry.
-    pub(super) fn of(peer: &PeerEntry, issued_at: DateTime<Utc>, expires_at: Expiration) -> Self {
-        let claims = NodeClaims { started_at: peer.started_at().timestamp_micros() };
+    pub(super) fn of(peer: &PeerEntry, issued_at: Timestamp, expires_at: Expiration) -> Self {
+        let claims = NodeClaims { started_at: peer.started_at().as_microsecond() };
         let expires_at = match expires_at {
             Expiration::Never => NEVER,
-            Expiration::At(date) => date.timestamp_micros(),
+            Expiration::At(date) => date.as_microsecond(),
         };
         Self {
             network: *peer.network_tag(),
             peer: *peer.id(),
-            issued_at: issued_at.timestamp_micros(),
+            issued_at: issued_at.as_microsecond(),
             expires_at,
             claims,
         }
@@ -70,16 +71,12 @@ impl Statement {
         data
     }
 
-    pub(super) fn expires_at(&self) -> Result<Expiration, TeeRefusal> {
+    pub(super) fn expires_at(&self) -> Expiration {
         match self.expires_at {
-            NEVER => Ok(Expiration::Never),
-            micros => date(micros).map(Expiration::At),
+            NEVER => Expiration::Never,
+            micros => Expiration::At(clock::from_micros(micros)),
         }
     }
-}
-
-pub(super) fn date(micros: i64) -> Result<DateTime<Utc>, TeeRefusal> {
-    DateTime::from_timestamp_micros(micros).ok_or(TeeRefusal::Malformed)
 }
 
 /// The content of a ticket: the statement, and the evidence as its platform packs it.
@@ -119,15 +116,15 @@ where
 
 #[cfg(test)]
 mod tests {
-    use chrono::TimeDelta;
     use iroh::SecretKey;
+    use jiff::SignedDuration;
 
     use super::*;
 
     fn statement() -> Statement {
         let peer = SecretKey::from_bytes(&[1; 32]).public();
-        let issued = DateTime::from_timestamp(1_800_000_000, 0).unwrap();
-        let expires = Expiration::At(issued + TimeDelta::hours(1));
+        let issued = Timestamp::from_second(1_800_000_000).unwrap();
+        let expires = Expiration::At(issued + SignedDuration::from_hours(1));
         Statement::of(&PeerEntry::new("net", peer), issued, expires)
     }
 

@@ -119,7 +119,7 @@ fn node(net: &SimNet, seed: u8, listens: bool) -> Transport {
         secret_key: SecretKey::from_bytes(&[seed; 32]),
         start: 1,
         config: Config::default(),
-        clock: Clock::starting_at(chrono::DateTime::UNIX_EPOCH),
+        clock: Clock::starting_at(jiff::Timestamp::UNIX_EPOCH),
         random: Random::from_seed(u64::from(seed)),
         tasks: Tasks::new(),
     };

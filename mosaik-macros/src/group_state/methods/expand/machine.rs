@@ -179,7 +179,7 @@ fn timers(model: &Model, names: &Names) -> Option<(TokenStream, TokenStream)> {
                 deadlines.push(quote! {
                     #(#cfgs)*
                     fn #deadline(&#this) -> #private::core::option::Option<
-                        #private::groups::DateTime<#private::groups::Utc>,
+                        #private::groups::Timestamp,
                     > {
                         #at
                     }

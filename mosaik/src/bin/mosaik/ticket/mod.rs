@@ -13,12 +13,13 @@ use std::{
 };
 
 use anyhow::{Context, bail, ensure};
+use mosaik::jiff::SignedDuration;
 use mosaik::{
     PeerId, SecretKey, UniqueId,
     discovery::PeerEntry,
     inspect::DynamicValue,
     private::command::{read_key_file, span},
-    tickets::{ChronoDuration, Expiration, JwtTicketBuilder, TicketValidator},
+    tickets::{Expiration, JwtTicketBuilder, TicketValidator},
 };
 use serde_json::{Value, json};
 
@@ -103,7 +104,7 @@ pub fn run(command: TicketCommand, out: &Output) -> anyhow::Result<()> {
 }
 
 fn issue(args: IssueArgs, out: &Output) -> anyhow::Result<()> {
-    let lifetime = ChronoDuration::from_std(args.expires_in)?;
+    let lifetime = SignedDuration::try_from(args.expires_in)?;
     let ticket = match args.key.issuer(out)? {
         IssuerKey::Shared(key) => {
             let has_claims = args.issuer.is_some() || args.audience.len() + args.claim.len() > 0;
@@ -168,7 +169,7 @@ fn verify(
     let entry = PeerEntry::new(UniqueId::zero(), peer);
     let until = match validator.validate(&ticket.data, &entry) {
         Ok(until) if until.is_expired() => bail!("the ticket is not valid: expired"),
-        Ok(Expiration::At(date)) => Some(date.to_rfc3339()),
+        Ok(Expiration::At(date)) => Some(date.to_string()),
         Ok(Expiration::Never) => None,
         Err(_) => {
             bail!("the ticket is not valid: {}", explain(validator.reason(&ticket.data, &entry)))

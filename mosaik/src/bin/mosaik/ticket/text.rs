@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, ensure};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use chrono::DateTime;
+use mosaik::jiff::Timestamp;
 use mosaik::{
     PeerId, UniqueId,
     primitives::ShortFmtExt,
@@ -77,7 +77,7 @@ impl TicketContent {
         }
 
         let expires = match SharedKey::expiration(ticket).context("the ticket is malformed")? {
-            Expiration::At(date) => Some(date.to_rfc3339()),
+            Expiration::At(date) => Some(date.to_string()),
             Expiration::Never => None,
         };
         Ok(Self { kind: "shared key".into(), expires, ..Self::default() })
@@ -91,8 +91,8 @@ impl TicketContent {
         let claims: Map<_, _> = object(claims)?;
 
         let seconds = claims.get("exp").and_then(Value::as_f64);
-        let expires = seconds.and_then(|seconds| DateTime::from_timestamp(seconds as i64, 0));
-        let expires = expires.map(|date| date.to_rfc3339());
+        let expires = seconds.and_then(|seconds| Timestamp::from_second(seconds as i64).ok());
+        let expires = expires.map(|date| date.to_string());
         Some(Self { kind: "JSON Web Token".into(), expires, header, claims })
     }
 

@@ -12,9 +12,9 @@ mod slot;
 
 use std::{any::Any, future::pending, panic::AssertUnwindSafe, time::Duration};
 
-use chrono::{DateTime, TimeDelta, Utc};
 use futures::{FutureExt, future::BoxFuture};
 use iroh::EndpointAddr;
+use jiff::{SignedDuration, Timestamp};
 use tokio::{sync::watch, time::sleep};
 
 pub(in crate::discovery) use self::client::{DhtError, StoredValue};
@@ -70,7 +70,7 @@ const SETTLING: Duration = Duration::from_secs(1);
 /// The age at which a node publishes its record again.
 const REFRESH: Duration = Duration::from_secs(15 * 60);
 /// A sequence number further in the future than this marks the slot as corrupted.
-const SPOILT: TimeDelta = TimeDelta::hours(1);
+const SPOILT: SignedDuration = SignedDuration::from_hours(1);
 /// The most nodes of the first lookup that are dialled at once: those of two full slots.
 const MAX_FIRST_CONTACTS: usize = 16;
 
@@ -222,7 +222,7 @@ impl DhtSource {
         let now = reach.shared().date();
         let mut positions = vec![SlotNumber { hour: now, number: 0 }];
         // Nodes move to a new hour's slot gradually, so read the previous one too.
-        let an_hour_ago = now - TimeDelta::hours(1);
+        let an_hour_ago = now - SignedDuration::from_hours(1);
         if DhtRecord::can_be_from(an_hour_ago, now) {
             positions.push(SlotNumber { hour: an_hour_ago, number: 0 });
         }
@@ -271,7 +271,7 @@ impl DhtSource {
         address: &EndpointAddr,
         slot: &DhtSlot,
         values: &[StoredValue],
-        now: DateTime<Utc>,
+        now: Timestamp,
     ) {
         let shared = reach.shared();
         let own = DhtRecord::sign(slot, shared.secret_key(), address, now);
@@ -288,7 +288,7 @@ impl DhtSource {
         let records: Vec<_> = std::iter::once(own).chain(others).collect();
         let next = newest.map_or(0, |value| value.sequence.saturating_add(1));
         let value = StoredValue {
-            sequence: next.max(now.timestamp_millis()),
+            sequence: next.max(now.as_millisecond()),
             value: slot.seal(&records, &self.random),
         };
         let is_written = self.client.write(&slot.seed, value).await;
@@ -298,7 +298,7 @@ impl DhtSource {
 
 /// A slot by its hour and number.
 struct SlotNumber {
-    hour: DateTime<Utc>,
+    hour: Timestamp,
     number: u8,
 }
 
@@ -307,12 +307,12 @@ async fn report_peers(
     reach: &PeerConnector,
     slot: &DhtSlot,
     values: &[StoredValue],
-    now: DateTime<Utc>,
+    now: Timestamp,
 ) -> bool {
     for record in others(reach, slot, values, now) {
         reach.found(NAME, record.address()).await;
     }
-    let limit = (now + SPOILT).timestamp_millis();
+    let limit = (now + SPOILT).as_millisecond();
     values.iter().all(|value| value.sequence <= limit && slot.open(&value.value, now).is_some())
 }
 
@@ -334,7 +334,7 @@ fn others(
     reach: &PeerConnector,
     slot: &DhtSlot,
     values: &[StoredValue],
-    now: DateTime<Utc>,
+    now: Timestamp,
 ) -> Vec<DhtRecord> {
     let records =
         values.iter().filter_map(|value| slot.open(&value.value, now)).flatten().collect();

@@ -16,8 +16,8 @@ use std::{
 };
 
 use aes_gcm::{Aes256Gcm, KeyInit, aead::Aead};
-use chrono::{DateTime, Utc};
 use iroh::{EndpointAddr, RelayUrl, SecretKey, Signature};
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -57,8 +57,8 @@ pub(super) struct DhtSlot {
 
 impl DhtSlot {
     /// The slot with this number in the hour of this date.
-    pub(super) fn new(network: &NetworkId, date: DateTime<Utc>, number: u8) -> Self {
-        let hour = date.timestamp().div_euclid(3600).to_le_bytes();
+    pub(super) fn new(network: &NetworkId, date: Timestamp, number: u8) -> Self {
+        let hour = date.as_second().div_euclid(3600).to_le_bytes();
         let of_slot: [&[u8]; 2] = [&hour, &[number]];
         Self {
             seed: derive_key("mosaik 2026 discovery: key pair of a DHT slot", network, &of_slot),
@@ -69,7 +69,7 @@ impl DhtSlot {
 
     /// The records in a value, as far as they are genuine and not expired. `None` if no member has
     /// written it.
-    pub(super) fn open(&self, value: &[u8], now: DateTime<Utc>) -> Option<Vec<DhtRecord>> {
+    pub(super) fn open(&self, value: &[u8], now: Timestamp) -> Option<Vec<DhtRecord>> {
         let (nonce, sealed) = value.split_first_chunk::<NONCE_BYTES>()?;
         let cipher = Aes256Gcm::new((&self.cipher).into());
         let plain = cipher.decrypt(nonce.into(), sealed).ok()?;
@@ -120,12 +120,7 @@ struct RecordBody {
 
 impl DhtRecord {
     /// The record of the node with this key, signed by it.
-    pub(super) fn sign(
-        slot: &DhtSlot,
-        key: &SecretKey,
-        at: &EndpointAddr,
-        now: DateTime<Utc>,
-    ) -> Self {
+    pub(super) fn sign(slot: &DhtSlot, key: &SecretKey, at: &EndpointAddr, now: Timestamp) -> Self {
         let content = RecordBody::of(at, now);
         // It has at most four addresses and a short URL.
         let body = postcard::to_vec(&content).unwrap_or_default();
@@ -142,7 +137,7 @@ impl DhtRecord {
         relay.into_iter().fold(address, EndpointAddr::with_relay_url)
     }
 
-    pub(super) fn age(&self, now: DateTime<Utc>) -> Duration {
+    pub(super) fn age(&self, now: Timestamp) -> Duration {
         Duration::from_secs(60 * u64::from(minute(now).saturating_sub(self.content.minute)))
     }
 
@@ -187,19 +182,19 @@ impl DhtRecord {
     }
 
     /// Returns true if a record from the hour of `date` may not have expired yet.
-    pub(super) fn can_be_from(date: DateTime<Utc>, now: DateTime<Utc>) -> bool {
-        let end = (date.timestamp().div_euclid(3600) + 1) * 3600;
-        now.timestamp() - end <= EXPIRY.as_secs() as i64
+    pub(super) fn can_be_from(date: Timestamp, now: Timestamp) -> bool {
+        let end = (date.as_second().div_euclid(3600) + 1) * 3600;
+        now.as_second() - end <= EXPIRY.as_secs() as i64
     }
 
     /// Returns true if the record is neither expired nor dated too far ahead.
-    fn is_current(&self, now: DateTime<Utc>) -> bool {
+    fn is_current(&self, now: Timestamp) -> bool {
         self.age(now) <= EXPIRY && self.content.minute <= minute(now).saturating_add(AHEAD)
     }
 }
 
 impl RecordBody {
-    fn of(node: &EndpointAddr, now: DateTime<Utc>) -> Self {
+    fn of(node: &EndpointAddr, now: Timestamp) -> Self {
         let mut addresses: Vec<_> = node.ip_addrs().copied().filter(is_usable).collect();
         let scope = |address: &SocketAddr| AddressScope::of(address.ip());
         addresses.sort_by_key(scope);
@@ -242,8 +237,8 @@ fn signed_message(slot: &DhtSlot, id: &PeerId, body: &[u8]) -> Vec<u8> {
     [&slot.network[..], id.as_bytes(), body].concat()
 }
 
-fn minute(date: DateTime<Utc>) -> u32 {
-    u32::try_from(date.timestamp().div_euclid(60)).unwrap_or(0)
+fn minute(date: Timestamp) -> u32 {
+    u32::try_from(date.as_second().div_euclid(60)).unwrap_or(0)
 }
 
 fn is_usable(address: &SocketAddr) -> bool {
@@ -257,7 +252,7 @@ pub(in crate::discovery) mod fuzzing {
     use super::*;
 
     fn slot() -> DhtSlot {
-        DhtSlot::new(&NetworkId::from("fuzzed"), DateTime::UNIX_EPOCH, 0)
+        DhtSlot::new(&NetworkId::from("fuzzed"), Timestamp::UNIX_EPOCH, 0)
     }
 
     /// Returns true if decrypted bytes hold a record.
@@ -273,16 +268,18 @@ pub(in crate::discovery) mod fuzzing {
     pub(in crate::discovery) fn sample(key: &SecretKey, at: &EndpointAddr) -> Vec<u8> {
         let at = at.clone().with_ip_addr(SocketAddr::from(([192, 0, 2, 1], 7)));
         let mut sample = Vec::new();
-        DhtRecord::sign(&slot(), key, &at, DateTime::UNIX_EPOCH).write(&mut sample);
+        DhtRecord::sign(&slot(), key, &at, Timestamp::UNIX_EPOCH).write(&mut sample);
         sample
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use jiff::SignedDuration;
+
     use super::*;
 
-    fn now() -> DateTime<Utc> {
+    fn now() -> Timestamp {
         "2026-01-01T00:59:00Z".parse().unwrap()
     }
 
@@ -295,7 +292,7 @@ mod tests {
         addresses.iter().fold(to, |to, address| to.with_ip_addr(address.parse().unwrap()))
     }
 
-    fn record(seed: u8, date: DateTime<Utc>) -> DhtRecord {
+    fn record(seed: u8, date: Timestamp) -> DhtRecord {
         let key = SecretKey::from_bytes(&[seed; 32]);
         DhtRecord::sign(&slot(), &key, &at(&key, &["198.51.100.7:4433"]), date)
     }
@@ -319,7 +316,7 @@ mod tests {
         let value = slot().seal(&records, &Random::from_seed(1));
         let id = records[0].id;
         assert!(!value.windows(8).any(|part| id.as_bytes().windows(8).any(|of_id| part == of_id)));
-        let next_hour = now() + chrono::TimeDelta::minutes(1);
+        let next_hour = now() + SignedDuration::from_mins(1);
         for other in [
             DhtSlot::new(&NetworkId::from("another network"), now(), 0),
             DhtSlot::new(&NetworkId::from("a network").derive("a secret"), now(), 0),
@@ -333,7 +330,7 @@ mod tests {
 
     #[test]
     fn records_that_are_forged_old_or_from_the_future_are_not_believed() {
-        let date = |minutes| now() + chrono::TimeDelta::minutes(minutes);
+        let date = |minutes| now() + SignedDuration::from_mins(minutes);
         let mut forged = record(1, now());
         forged.id = SecretKey::from_bytes(&[9; 32]).public();
         let records = [forged, record(2, date(-46)), record(3, date(16)), record(4, date(-45))];
@@ -362,7 +359,7 @@ mod tests {
 
     #[test]
     fn the_newest_record_of_each_other_node_is_kept() {
-        let earlier = now() - chrono::TimeDelta::minutes(5);
+        let earlier = now() - SignedDuration::from_mins(5);
         let (own, oldest) = (record(1, now()), record(3, earlier));
         let (other, old_other) = (record(2, now()), record(2, earlier));
         let records = vec![own.clone(), old_other, oldest.clone(), other.clone()];

@@ -159,11 +159,8 @@ mod tests {
 
     use super::*;
     use crate::{
-        discovery::{
-            config::Config, refusal::Refusal, sources::local::files::MAX_FILE_BYTES,
-            version::micros,
-        },
-        system::clock::Clock,
+        discovery::{config::Config, refusal::Refusal, sources::local::files::MAX_FILE_BYTES},
+        system::clock::{Clock, micros},
     };
 
     fn node(seed: u8, base: &Path) -> (DiscoveryState, PortableRegistration) {

@@ -15,10 +15,9 @@ use super::{files::RegistrationStatus, *};
 use crate::{
     discovery::{
         config::Config, derived::directory_name, refusal::Refusal, shared::DiscoveryState,
-        version::micros,
     },
     id::NetworkId,
-    system::clock::Clock,
+    system::clock::{Clock, micros},
 };
 
 fn node(seed: u8, base: &Path) -> (Arc<DiscoveryState>, LocalRegistration) {

@@ -142,7 +142,7 @@ impl BondRegistryState {
 
     /// Returns this node's clock, in milliseconds since 1970.
     pub(super) fn clock_ms(&self) -> u64 {
-        u64::try_from(self.clock.now().timestamp_millis()).unwrap_or(0)
+        u64::try_from(self.clock.now().as_millisecond()).unwrap_or(0)
     }
 
     pub(super) fn peer(&self, peer: PeerId) -> Arc<SharedPeerState> {

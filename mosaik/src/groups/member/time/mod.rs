@@ -24,6 +24,7 @@ use self::estimate::{MAX_SLEWED, MAX_STANDSTILL, MemberClock, MemberClocks, Time
 use crate::{
     groups::{MemberState, Term, consensus::raft::Role, replica::state::LogTime},
     id::PeerId,
+    system::clock,
     util::sync::Mutex,
 };
 
@@ -173,8 +174,7 @@ impl GroupClock {
         let mut estimate = self.estimate.lock();
         // In this order, a pause between the two cannot set the time back.
         let now = Instant::now();
-        let own = core.discovery().date().timestamp_micros();
-        let own = Duration::from_micros(u64::try_from(own).unwrap_or(0));
+        let own = Duration::from_micros(clock::micros(core.discovery().date()));
 
         let readings =
             writers().map(|bond| (bond.peer(), bond.clock())).chain([(core.local(), None)]);

@@ -3,8 +3,8 @@
 use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
-use chrono::{DateTime, Utc};
 use iroh::SecretKey;
+use jiff::Timestamp;
 use serde::{Serialize, de::DeserializeOwned};
 
 use super::rng::{CommandRng, DrawCounter};
@@ -15,6 +15,7 @@ use crate::{
         self,
         sealed::{self, ZoneLabel},
     },
+    system::clock,
 };
 
 /// The metadata passed to a state machine with each command. It is the same on every member,
@@ -36,7 +37,7 @@ pub struct ApplyContext {
     pub(super) before: Cursor,
     /// The position of the last command that came with this one.
     pub(super) log: Cursor,
-    pub(super) time: DateTime<Utc>,
+    pub(super) time: Timestamp,
     /// The microseconds by which the time in the log is ahead of `time`.
     ahead_us: u64,
     pub(super) caller: PeerId,
@@ -89,7 +90,7 @@ impl ApplyContext {
             index: Index::one(),
             before: Cursor::zero(),
             log: Cursor::zero(),
-            time: DateTime::UNIX_EPOCH,
+            time: Timestamp::UNIX_EPOCH,
             ahead_us: 0,
             caller: unknown_caller(),
             group,
@@ -111,7 +112,7 @@ impl ApplyContext {
         self.is_timer = false;
         self.index = before.index().next();
         self.log = Cursor(term, before.index() + commands);
-        self.time = date(time_us);
+        self.time = clock::from_micros(time_us);
         self.ahead_us = 0;
         self.draws = DrawCounter::default();
     }
@@ -119,7 +120,7 @@ impl ApplyContext {
     /// Sets the date of this log entry back from its time.
     pub(crate) fn set_ahead(&mut self, ahead_us: u64) {
         if ahead_us > 0 {
-            self.time = date(self.time_us().saturating_sub(ahead_us));
+            self.time = clock::from_micros(self.time_us().saturating_sub(ahead_us));
             self.ahead_us = ahead_us;
         }
     }
@@ -147,7 +148,7 @@ impl ApplyContext {
 
     /// Returns the time in the log, in microseconds. Unlike [`Self::timestamp`], it is never set back.
     pub(crate) fn time_us(&self) -> u64 {
-        u64::try_from(self.time.timestamp_micros()).unwrap_or(0).saturating_add(self.ahead_us)
+        clock::micros(self.time).saturating_add(self.ahead_us)
     }
 
     pub(crate) fn set_first_execution(&mut self, first: Option<FirstExecution>) {
@@ -240,11 +241,11 @@ impl ApplyContext {
     /// #[mosaik::group_state]
     /// impl Monitor {
     ///     pub fn ping(&mut self, ctx: &ApplyContext) {
-    ///         self.last_seen_ms = ctx.timestamp().timestamp_millis();
+    ///         self.last_seen_ms = ctx.timestamp().as_millisecond();
     ///     }
     /// }
     /// ```
-    pub const fn timestamp(&self) -> DateTime<Utc> {
+    pub const fn timestamp(&self) -> Timestamp {
         self.time
     }
 
@@ -410,7 +411,7 @@ impl ApplyContext {
 
     /// The context of a command that was logged at this time.
     #[must_use]
-    pub fn with_timestamp(mut self, timestamp: DateTime<Utc>) -> Self {
+    pub fn with_timestamp(mut self, timestamp: Timestamp) -> Self {
         self.time = timestamp;
         self
     }
@@ -455,14 +456,6 @@ pub(crate) fn unknown_caller() -> PeerId {
     *NOBODY
 }
 
-/// Converts a log timestamp to a date, saturating at chrono's maximum.
-fn date(micros: u64) -> DateTime<Utc> {
-    i64::try_from(micros)
-        .ok()
-        .and_then(DateTime::from_timestamp_micros)
-        .unwrap_or(DateTime::<Utc>::MAX_UTC)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -478,14 +471,14 @@ mod tests {
         ctx.skip(0);
         ctx.skip(1);
         assert_eq!((ctx.index(), ctx.committed()), (Index(7), Cursor(Term(3), Index(6))));
-        assert_eq!(ctx.timestamp(), DateTime::from_timestamp(1, 0).unwrap());
+        assert_eq!(ctx.timestamp(), Timestamp::from_second(1).unwrap());
     }
 
     #[test]
     fn dates_beyond_the_calendar_do_not_panic() {
         let mut ctx = ApplyContext::for_tests();
         ctx.begin(Cursor(Term(1), Index(u64::MAX)), Term(3), u32::MAX, u64::MAX);
-        assert_eq!(ctx.timestamp(), DateTime::<Utc>::MAX_UTC);
+        assert_eq!(ctx.timestamp(), Timestamp::MAX);
         ctx.skip(u32::MAX);
     }
 }

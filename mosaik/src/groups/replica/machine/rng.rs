@@ -117,7 +117,7 @@ impl Clone for DrawCounter {
 mod tests {
     use std::collections::BTreeSet;
 
-    use chrono::DateTime;
+    use jiff::Timestamp;
     use rand::Rng;
 
     use super::*;
@@ -130,7 +130,7 @@ mod tests {
     fn context(group: u8) -> ApplyContext {
         ApplyContext::new(GroupId::from_bytes([group; 32]), NetworkId::random())
             .with_index(Index(7))
-            .with_timestamp(DateTime::from_timestamp(1, 0).unwrap())
+            .with_timestamp(Timestamp::from_second(1).unwrap())
     }
 
     #[test]
@@ -157,7 +157,7 @@ mod tests {
             context(2),
             context(3),
             context(2).with_index(Index(8)),
-            context(2).with_timestamp(DateTime::UNIX_EPOCH),
+            context(2).with_timestamp(Timestamp::UNIX_EPOCH),
             context(2).with_caller(iroh::SecretKey::from_bytes(&[9; 32]).public()),
         ];
         let ids = contexts.iter().flat_map(|ctx| [ctx.unique_id(), ctx.unique_id()]);

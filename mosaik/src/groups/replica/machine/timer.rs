@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 
 use crate::groups::StateMachine;
 
@@ -22,7 +22,7 @@ pub struct Timer<M: StateMachine> {
 #[derive(Debug)]
 pub enum TimerDue<M> {
     /// Returns the next deadline.
-    At(fn(&M) -> Option<DateTime<Utc>>),
+    At(fn(&M) -> Option<Timestamp>),
     /// The period.
     Every(Duration),
 }

@@ -21,8 +21,8 @@ mod tail;
 
 use std::{collections::BTreeMap, convert::Infallible, future::pending, sync::Arc, time::Duration};
 
-use chrono::{DateTime, Utc};
 use futures::FutureExt;
+use jiff::Timestamp;
 use tokio::time::sleep;
 
 use self::tail::{LogTail, TailEnd};
@@ -145,7 +145,7 @@ async fn withdraw(
 struct AnnouncedMembers {
     core: Arc<GroupCaller>,
     deltas: PeerDeltas,
-    started_at: BTreeMap<PeerId, DateTime<Utc>>,
+    started_at: BTreeMap<PeerId, Timestamp>,
 }
 
 impl AnnouncedMembers {

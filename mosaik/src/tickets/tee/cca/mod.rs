@@ -6,7 +6,7 @@ mod token;
 
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 
 use self::token::{CcaEvidence, TokenClaims, verify};
 pub(super) use self::token::{pack, unpack};
@@ -170,7 +170,7 @@ impl Cca {
                     return Err(TeeRefusal::ReportData);
                 }
                 // Tokens have no end of their own.
-                Ok((token, DateTime::<Utc>::MAX_UTC))
+                Ok((token, Timestamp::MAX))
             },
             |token, _| self.accept(token),
         )

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 
 use super::{Addition, EndorsementRequest, Endorsements};
 use crate::{
@@ -49,8 +49,8 @@ impl AmdEndorsements {
         self.certificates.len() + self.lists.len()
     }
 
-    pub(super) fn expiries(&self) -> impl Iterator<Item = (EndorsementRequest, DateTime<Utc>)> {
-        let mut latest = BTreeMap::<String, DateTime<Utc>>::new();
+    pub(super) fn expiries(&self) -> impl Iterator<Item = (EndorsementRequest, Timestamp)> {
+        let mut latest = BTreeMap::<String, Timestamp>::new();
         for list in self.lists.values() {
             let expiry = latest.entry(list.product()).or_default();
             let own = if list.is_damaged() { list.issued_at() } else { list.expires_at() };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 
 use super::{Addition, EndorsementRequest, Endorsements};
 use crate::{
@@ -44,7 +44,7 @@ impl IntelEndorsements {
         Some(Addition::New(format!("tdx-{}{}.json", hex(&version.fmspc), part.unwrap_or_default())))
     }
 
-    pub(super) fn expiries(&self) -> impl Iterator<Item = (EndorsementRequest, DateTime<Utc>)> {
+    pub(super) fn expiries(&self) -> impl Iterator<Item = (EndorsementRequest, Timestamp)> {
         self.0.iter().map(|(fmspc, (_, version))| {
             (EndorsementRequest::TdxCollateral { fmspc: *fmspc }, version.expires_at)
         })

@@ -18,7 +18,7 @@ use std::{
     sync::{Arc, Weak},
 };
 
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 use tokio::time::Instant;
 
 #[cfg(feature = "download")]
@@ -83,7 +83,7 @@ impl NodeEndorsements {
 
     /// Returns the date at which the first collateral or revocation list expires, here or in a store that one
     /// of the node's validators uses.
-    pub(crate) fn first_expiry(&self, checks: &TicketRefusals) -> Option<DateTime<Utc>> {
+    pub(crate) fn first_expiry(&self, checks: &TicketRefusals) -> Option<Timestamp> {
         let used = Vec::from_iter(checks.endorsements.lock().iter().filter_map(Weak::upgrade));
         let used = used.into_iter().filter_map(|table| table.downcast().ok());
         let tables = used.chain([self.get().1.table]);

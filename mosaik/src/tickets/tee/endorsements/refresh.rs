@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, error::Error, fmt, time::Duration};
 
-use chrono::{DateTime, TimeDelta, Utc};
+use jiff::{SignedDuration, Timestamp};
 use tokio::time::Instant;
 
 use super::{EndorsementError, EndorsementTable, Endorsements};
@@ -12,7 +12,7 @@ use crate::{system::clock, tickets::tee::hex};
 /// Further ones are dropped, and recorded when the endorsement is next found missing.
 const MAX_MISSING: usize = 256;
 /// An endorsement is fetched again this long before it expires.
-const REFRESH_BEFORE: TimeDelta = TimeDelta::days(3);
+const REFRESH_BEFORE: SignedDuration = SignedDuration::from_hours(3 * 24);
 /// An endorsement that can revoke a key is fetched again after this time, long before it expires. It leaves
 /// an hour of a day for the pause between two refreshes.
 const REFRESH_AFTER: Duration = Duration::from_secs(23 * 3600);
@@ -110,7 +110,7 @@ impl Endorsements {
         table.fetched_at.retain(|_, at| at.elapsed() < REFRESH_AFTER);
 
         let soon = clock::now() + REFRESH_BEFORE;
-        let is_due = |(request, expiry): &(EndorsementRequest, DateTime<Utc>)| {
+        let is_due = |(request, expiry): &(EndorsementRequest, Timestamp)| {
             *expiry < soon || !table.fetched_at.contains_key(request)
         };
         let due = table.expiries().filter(is_due).map(|(request, _)| request);
@@ -127,7 +127,7 @@ impl Endorsements {
 }
 
 impl EndorsementTable {
-    pub(super) fn expiries(&self) -> impl Iterator<Item = (EndorsementRequest, DateTime<Utc>)> {
+    pub(super) fn expiries(&self) -> impl Iterator<Item = (EndorsementRequest, Timestamp)> {
         let held = std::iter::empty();
         #[cfg(feature = "tdx")]
         let held = held.chain(self.intel.expiries());

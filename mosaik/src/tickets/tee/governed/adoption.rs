@@ -9,7 +9,7 @@ use crate::{
         PeerEntry,
         credential::{Expiration, TicketClass},
     },
-    system::clock::to_delta,
+    system::clock,
     tickets::{
         PolicyDocument, PolicyEpochs, PolicyError, VerifyingKey, cache::Cache,
         tee::refusal::TeeRefusal,
@@ -125,7 +125,7 @@ impl Policy {
         let now = Instant::now();
         let grace = previous.iter().rfind(|(epoch, end)| *epoch <= shown && now < *end);
         let (_, end) = grace.ok_or(TeeRefusal::OlderPolicy)?;
-        Ok((document, Expiration::after(to_delta(*end - now))))
+        Ok((document, Expiration::At(clock::after(clock::now(), *end - now))))
     }
 }
 

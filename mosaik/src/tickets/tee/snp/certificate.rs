@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Once};
 
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 use ring::signature::{RSA_PSS_2048_8192_SHA384, UnparsedPublicKey};
 use sev::certs::snp::{Certificate as SevCertificate, Verifiable};
 use x509_cert::{
@@ -18,7 +18,10 @@ use x509_cert::{
 };
 
 use super::SnpTcb;
-use crate::tickets::tee::{der, refusal::TeeRefusal};
+use crate::{
+    system::clock,
+    tickets::tee::{der, refusal::TeeRefusal},
+};
 
 const COMMON_NAME: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.4.3");
 const CHIP_ID: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.4.1.3704.1.4");
@@ -87,11 +90,11 @@ impl Certificate {
         product(self.parsed.tbs_certificate().issuer())
     }
 
-    pub(in crate::tickets::tee) fn expires_at(&self) -> DateTime<Utc> {
+    pub(in crate::tickets::tee) fn expires_at(&self) -> Timestamp {
         date(self.parsed.tbs_certificate().validity().not_after)
     }
 
-    pub(super) fn is_valid_at(&self, now: DateTime<Utc>) -> bool {
+    pub(super) fn is_valid_at(&self, now: Timestamp) -> bool {
         (date(self.parsed.tbs_certificate().validity().not_before)..self.expires_at())
             .contains(&now)
     }
@@ -133,12 +136,12 @@ impl RevocationList {
         product(&self.parsed.tbs_cert_list.issuer)
     }
 
-    pub(in crate::tickets::tee) fn issued_at(&self) -> DateTime<Utc> {
+    pub(in crate::tickets::tee) fn issued_at(&self) -> Timestamp {
         date(self.parsed.tbs_cert_list.this_update)
     }
 
-    pub(in crate::tickets::tee) fn expires_at(&self) -> DateTime<Utc> {
-        self.parsed.tbs_cert_list.next_update.map_or(DateTime::<Utc>::MAX_UTC, date)
+    pub(in crate::tickets::tee) fn expires_at(&self) -> Timestamp {
+        self.parsed.tbs_cert_list.next_update.map_or(Timestamp::MAX, date)
     }
 
     /// Returns true once the list has failed a verification.
@@ -185,6 +188,6 @@ fn product(authority: &Name) -> String {
     name.rsplit('-').next().unwrap_or_default().to_owned()
 }
 
-fn date(time: Time) -> DateTime<Utc> {
-    time.to_system_time().into()
+fn date(time: Time) -> Timestamp {
+    clock::after(Timestamp::UNIX_EPOCH, time.to_unix_duration())
 }

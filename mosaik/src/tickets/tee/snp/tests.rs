@@ -1,19 +1,19 @@
 //! A report and certificates of real processors, verified up to AMD's roots.
 
 use bytes::Bytes;
-use chrono::{DateTime, Datelike, TimeZone, Utc};
+use jiff::Timestamp;
 
 use super::*;
 use crate::tickets::tee::fixture;
 
-fn year(year: i32) -> DateTime<Utc> {
-    Utc.with_ymd_and_hms(year, 1, 1, 0, 0, 0).unwrap()
+fn year(year: i16) -> Timestamp {
+    format!("{year}-01-01T00:00Z").parse().unwrap()
 }
 
 fn verify_milan(
     roots: &[Certificate],
-    now: DateTime<Utc>,
-) -> Result<(VerifiedReport, DateTime<Utc>), TeeRefusal> {
+    now: Timestamp,
+) -> Result<(VerifiedReport, Timestamp), TeeRefusal> {
     let report = fixture("snp/report_milan");
     let own = Endorsements::new();
     own.add(&fixture("snp/vcek_milan.der")).unwrap();
@@ -28,7 +28,8 @@ fn verify_milan(
 #[test]
 fn report_of_milan_verifies_while_its_certificate_is_valid() {
     let (report, until) = verify_milan(&[], year(2026)).unwrap();
-    assert_eq!((report.tcb, until.year()), (SnpTcb::new(3, 0, 8, 115), 2030));
+    assert_eq!(report.tcb, SnpTcb::new(3, 0, 8, 115));
+    assert!((year(2030)..year(2031)).contains(&until));
     for now in [year(2023), year(2031)] {
         assert_eq!(verify_milan(&[], now).err(), Some(TeeRefusal::CertificateExpired));
     }
@@ -51,7 +52,8 @@ fn certificate_of_turin_verifies_and_has_a_short_chip_id() {
         endorsements: &Endorsements::new(),
         are_revocations_required: false,
     };
-    assert_eq!(policy.verify_chain(&vcek, None, year(2026)).unwrap().year(), 2031);
+    let until = policy.verify_chain(&vcek, None, year(2026)).unwrap();
+    assert!((year(2031)..year(2032)).contains(&until));
     assert_eq!((vcek.product().as_str(), vcek.tcb().is_some()), ("Turin", true));
     let id = vcek.chip_id().unwrap();
     assert!(id[..8] != [0; 8] && id[8..] == [0; 56]);

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 use sev::certs::snp::builtin;
 
 use super::{
@@ -43,8 +43,8 @@ pub(super) fn verify(
     packed: &[u8],
     report_data: &[u8; 64],
     trust: &ChainPolicy<'_>,
-    now: DateTime<Utc>,
-) -> Result<(VerifiedReport, DateTime<Utc>), TeeRefusal> {
+    now: Timestamp,
+) -> Result<(VerifiedReport, Timestamp), TeeRefusal> {
     let packed: SnpEvidence = decode_strictly(packed)?;
     let report = SnpReport::parse(&packed.report)?;
 
@@ -94,8 +94,8 @@ impl ChainPolicy<'_> {
         &self,
         signer: &Certificate,
         issuer: Option<&[u8]>,
-        now: DateTime<Utc>,
-    ) -> Result<DateTime<Utc>, TeeRefusal> {
+        now: Timestamp,
+    ) -> Result<Timestamp, TeeRefusal> {
         let is_issuer = |candidate: &Certificate| signer.names_as_issuer(candidate);
         let issuer = issuer
             .map(Certificate::parse)
@@ -122,8 +122,8 @@ impl ChainPolicy<'_> {
     fn check_revocations(
         &self,
         [root, issuer, signer]: [&Certificate; 3],
-        now: DateTime<Utc>,
-    ) -> Result<DateTime<Utc>, TeeRefusal> {
+        now: Timestamp,
+    ) -> Result<Timestamp, TeeRefusal> {
         let [of_root, of_issuer] =
             [root, issuer].map(|authority| self.endorsements.snp_revocation_list(authority));
         if of_root.as_ref().is_some_and(|list| list.revokes(issuer))
@@ -137,7 +137,7 @@ impl ChainPolicy<'_> {
                 .request(EndorsementRequest::SnpRevocationList { product: root.product() });
         }
         if !self.are_revocations_required {
-            return Ok(DateTime::<Utc>::MAX_UTC);
+            return Ok(Timestamp::MAX);
         }
         let until = of_root.map(|list| list.expires_at()).filter(|until| now < *until);
         until.ok_or(TeeRefusal::NoRevocationList)

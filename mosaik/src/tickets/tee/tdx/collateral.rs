@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use chrono::{DateTime, Utc};
 use dcap_qvl::{QuoteCollateralV3, TcbInfo};
+use jiff::Timestamp;
 use ring::signature::{ECDSA_P256_SHA256_ASN1, ECDSA_P256_SHA256_FIXED, UnparsedPublicKey};
 use serde::{Deserialize, Serialize};
 use x509_cert::{
@@ -13,7 +13,10 @@ use x509_cert::{
     time::Time,
 };
 
-use crate::tickets::tee::{der, files};
+use crate::{
+    system::clock,
+    tickets::tee::{der, files},
+};
 
 /// Intel's statements about one kind of processor: revocation lists, and which firmware is up to date.
 ///
@@ -46,10 +49,10 @@ pub(in crate::tickets::tee) struct CollateralVersion {
     pub(in crate::tickets::tee) fmspc: [u8; 6],
     /// Grows each time that Intel evaluates firmware anew.
     pub(super) evaluation: u32,
-    issued_at: DateTime<Utc>,
+    issued_at: Timestamp,
     /// The dates of the processors' and the root's revocation lists, which Intel issues separately.
-    lists_issued_at: [Option<DateTime<Utc>>; 2],
-    pub(in crate::tickets::tee) expires_at: DateTime<Utc>,
+    lists_issued_at: [Option<Timestamp>; 2],
+    pub(in crate::tickets::tee) expires_at: Timestamp,
 }
 
 impl Collateral {
@@ -106,13 +109,13 @@ impl Collateral {
 
     pub(in crate::tickets::tee) fn version(&self) -> Option<CollateralVersion> {
         let info: TcbInfo = serde_json::from_str(&self.tcb_info).ok()?;
-        let date = |text: &str| Some(DateTime::parse_from_rfc3339(text).ok()?.to_utc());
+        let date = |text: &str| text.parse::<Timestamp>().ok();
         let identity: serde_json::Value = serde_json::from_str(&self.enclave_identity).ok()?;
         let end = date(&info.next_update)?.min(date(identity["nextUpdate"].as_str()?)?);
 
         let lists = [&self.processor_revocations, &self.root_revocations]
             .map(|der| <CertificateList>::from_der(der).ok().map(|list| list.tbs_cert_list));
-        let utc = |time: Time| DateTime::<Utc>::from(time.to_system_time());
+        let utc = |time: Time| clock::after(Timestamp::UNIX_EPOCH, time.to_unix_duration());
         let list_ends = lists.iter().filter_map(|list| list.as_ref()?.next_update.map(utc));
 
         // Collateral for SGX has the same form and the same FMSPC.
@@ -126,7 +129,7 @@ impl Collateral {
     }
 
     /// Returns the dates of the firmware levels of platforms, and of those of the quoting enclave.
-    pub(super) fn level_dates(&self) -> [Vec<DateTime<Utc>>; 2] {
+    pub(super) fn level_dates(&self) -> [Vec<Timestamp>; 2] {
         [&self.tcb_info, &self.enclave_identity].map(|statement| {
             let statement: serde_json::Value = serde_json::from_str(statement).unwrap_or_default();
             let levels = statement["tcbLevels"].as_array().into_iter().flatten();

@@ -14,7 +14,7 @@ mod verify;
 
 use std::{io, time::Duration};
 
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 
 #[cfg(feature = "tdx-attest")]
 pub use self::library::TdxAttest;
@@ -267,11 +267,7 @@ impl Tdx {
         )
     }
 
-    fn accept(
-        &self,
-        verified: &VerifiedQuote,
-        now: DateTime<Utc>,
-    ) -> Result<Expiration, TeeRefusal> {
+    fn accept(&self, verified: &VerifiedQuote, now: Timestamp) -> Result<Expiration, TeeRefusal> {
         let runs = |criteria: &MeasurementsCriteria| criteria.matches(&verified.measurements);
         let is_variant = self.variants.is_empty() || self.variants.iter().any(runs);
         if !runs(&self.baseline) || !is_variant {

@@ -2,12 +2,11 @@
 
 use std::time::Duration;
 
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 
 use super::verify::VerifiedQuote;
 use crate::{
     discovery::credential::Expiration,
-    system::clock::to_delta,
     tickets::tee::{hex, refusal::TeeRefusal},
 };
 
@@ -92,14 +91,14 @@ impl TcbPolicy {
     pub(super) fn check(
         &self,
         quote: &VerifiedQuote,
-        now: DateTime<Utc>,
+        now: Timestamp,
     ) -> Result<Expiration, TeeRefusal> {
         let until = match (quote.status, self.out_of_date_for) {
             (TcbStatus::Revoked, _) => return Err(TeeRefusal::Revoked),
             (TcbStatus::UpToDate, _) => Expiration::Never,
             (status, _) if self.statuses.contains(&status) => Expiration::Never,
             (TcbStatus::OutOfDate, Some(grace)) => {
-                let end = quote.tcb_date.checked_add_signed(to_delta(grace));
+                let end = quote.tcb_date.checked_add(grace);
                 end.map_or(Expiration::Never, Expiration::At)
             }
             _ => return Err(TeeRefusal::TcbStatus),

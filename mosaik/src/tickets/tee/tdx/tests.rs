@@ -1,7 +1,7 @@
 //! Quotes of real processors, verified up to Intel's root.
 
 use bytes::Bytes;
-use chrono::DateTime;
+use jiff::Timestamp;
 
 use super::*;
 use crate::tickets::tee::{Evidence, fixture};
@@ -24,15 +24,15 @@ fn packed(quote: &str, collateral: &str) -> (Vec<u8>, [u8; 64]) {
     let endorsements = Endorsements::new();
     endorsements.add(&fixture(&format!("tdx/{collateral}_collateral.json"))).unwrap();
     let data = Quote::of_evidence(&evidence).unwrap().report_data();
-    (pack(&evidence, &endorsements, DateTime::UNIX_EPOCH).unwrap(), data)
+    (pack(&evidence, &endorsements, Timestamp::UNIX_EPOCH).unwrap(), data)
 }
 
 fn verify_at(
     (packed, data): &(Vec<u8>, [u8; 64]),
     now: i64,
 ) -> Result<(VerifiedQuote, i64), TeeRefusal> {
-    let now = DateTime::from_timestamp(now, 0).unwrap();
-    verify::verify(packed, data, (&[], None), now).map(|(quote, until)| (quote, until.timestamp()))
+    let now = Timestamp::from_second(now).unwrap();
+    verify::verify(packed, data, (&[], None), now).map(|(quote, until)| (quote, until.as_second()))
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn quote_of_version_4_verifies_while_its_collateral_is_valid() {
     let (quote, until) = verify_at(&packed, JULY_2025).unwrap();
     assert_eq!((quote.status, until), (TcbStatus::UpToDate, 1_752_919_235));
     assert!(quote.measurements.mrtd().to_string().starts_with("91eb2b44d141d4ece09f0c75c2c53d24"));
-    assert_eq!(TcbPolicy::UP_TO_DATE.check(&quote, DateTime::UNIX_EPOCH), Ok(Expiration::Never));
+    assert_eq!(TcbPolicy::UP_TO_DATE.check(&quote, Timestamp::UNIX_EPOCH), Ok(Expiration::Never));
     assert_eq!(verify_at(&packed, until).err(), Some(TeeRefusal::CollateralExpired));
     assert_eq!(verify_at(&packed, 1_750_329_146).err(), Some(TeeRefusal::CollateralNotYetValid));
 }
@@ -54,7 +54,7 @@ fn quote_of_version_5_verifies() {
         Collateral::from_json(&fixture("tdx/tdx_quote_td15ex_collateral.json")).unwrap();
     assert_eq!(
         (quote.status, until),
-        (TcbStatus::UpToDate, collateral.version().unwrap().expires_at.timestamp())
+        (TcbStatus::UpToDate, collateral.version().unwrap().expires_at.as_second())
     );
     assert!(packed.0.len() < 16 * 1024, "{} bytes", packed.0.len());
 }
@@ -64,7 +64,7 @@ fn firmware_that_was_up_to_date_is_refused_by_later_collateral() {
     let (quote, _) = verify_at(&packed("tdx_quote", "tdx_quote_td15ex"), OCTOBER_2026).unwrap();
     assert_eq!(quote.status, TcbStatus::OutOfDate);
     assert_eq!(
-        TcbPolicy::UP_TO_DATE.check(&quote, DateTime::UNIX_EPOCH),
+        TcbPolicy::UP_TO_DATE.check(&quote, Timestamp::UNIX_EPOCH),
         Err(TeeRefusal::TcbStatus)
     );
 }
@@ -87,6 +87,6 @@ fn padding_by_the_host_does_not_leave_the_machine() {
     let padded =
         Evidence { report: [&plain.report[..], b"guest memory"].concat().into(), ..plain.clone() };
     let [plain, padded] = [plain, padded]
-        .map(|quote| pack(&quote, &Endorsements::new(), DateTime::UNIX_EPOCH).unwrap());
+        .map(|quote| pack(&quote, &Endorsements::new(), Timestamp::UNIX_EPOCH).unwrap());
     assert_eq!(plain, padded);
 }

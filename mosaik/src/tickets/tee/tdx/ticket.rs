@@ -2,7 +2,7 @@
 
 use std::{fmt, time::Duration};
 
-use chrono::{DateTime, Utc};
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::{Measurements, Quote, TICKET_CLASS, verify::TdxEvidence};
@@ -16,7 +16,7 @@ use crate::{
     tickets::tee::{
         Platform,
         refusal::TeeRefusal,
-        statement::{Statement, TicketBody, date, decode_strictly},
+        statement::{Statement, TicketBody, decode_strictly},
     },
     util::fmt::Pretty,
 };
@@ -97,20 +97,20 @@ impl TdxTicket {
 
     /// Returns the date at which the peer started, by its own clock.
     #[must_use]
-    pub fn started_at(&self) -> DateTime<Utc> {
-        date(self.statement.claims.started_at).unwrap_or_default()
+    pub fn started_at(&self) -> Timestamp {
+        clock::from_micros(self.statement.claims.started_at)
     }
 
     /// Returns the date of the quote, by the peer's clock.
     #[must_use]
-    pub fn quoted_at(&self) -> DateTime<Utc> {
-        date(self.statement.issued_at).unwrap_or_default()
+    pub fn quoted_at(&self) -> Timestamp {
+        clock::from_micros(self.statement.issued_at)
     }
 
     /// Returns the time since the peer started; zero if its clock is ahead of this one.
     #[must_use]
     pub fn uptime(&self) -> Duration {
-        (clock::now() - self.started_at()).to_std().unwrap_or_default()
+        clock::between(self.started_at(), clock::now())
     }
 
     /// Returns the expiration that the peer chose.
@@ -143,9 +143,7 @@ fn decode(ticket: &[u8]) -> Result<(Expiration, Statement, Quote), TeeRefusal> {
     let packed: TdxEvidence = decode_strictly(&evidence)?;
     let quote = packed.quote.unpack().ok_or(TeeRefusal::Malformed)?;
 
-    date(statement.issued_at)?;
-    date(statement.claims.started_at)?;
-    Ok((statement.expires_at()?, statement, quote))
+    Ok((statement.expires_at(), statement, quote))
 }
 
 impl TryFrom<&[u8]> for TdxTicket {

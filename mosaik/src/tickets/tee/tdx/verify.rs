@@ -1,7 +1,7 @@
 //! Verifies a quote up to Intel's root.
 
-use chrono::{DateTime, TimeDelta, Utc};
 use dcap_qvl::{PckCertFlag, QuoteClaims, QuotePolicy, verify::QuoteVerifier};
+use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -36,7 +36,7 @@ pub(super) struct VerifiedQuote {
     /// The collateral's `tcbEvaluationDataNumber`.
     pub(super) evaluation: u32,
     /// The date from which a grace period counts.
-    pub(super) tcb_date: DateTime<Utc>,
+    pub(super) tcb_date: Timestamp,
     pub(super) tcb_svn: [u8; 16],
     pub(super) settings: Vec<PlatformSetting>,
 }
@@ -45,7 +45,7 @@ pub(super) struct VerifiedQuote {
 pub(in crate::tickets::tee) fn pack(
     evidence: &Evidence,
     endorsements: &Endorsements,
-    now: DateTime<Utc>,
+    now: Timestamp,
 ) -> Result<Vec<u8>, EvidenceError> {
     let quote = Quote::of_evidence(evidence)?;
     let collateral = quote.fmspc().and_then(|fmspc| {
@@ -68,8 +68,8 @@ pub(super) fn verify(
     packed: &[u8],
     report_data: &[u8; 64],
     (roots, endorsements): (&[Vec<u8>], Option<&Endorsements>),
-    now: DateTime<Utc>,
-) -> Result<(VerifiedQuote, DateTime<Utc>), TeeRefusal> {
+    now: Timestamp,
+) -> Result<(VerifiedQuote, Timestamp), TeeRefusal> {
     let packed: TdxEvidence = decode_strictly(packed)?;
     if !packed.quote.is_of_domain() {
         return Err(TeeRefusal::OtherPlatform);
@@ -92,7 +92,7 @@ pub(super) fn verify(
         Some((own, version)) if now < version.expires_at => own,
         Some((own, version)) => {
             // A revocation outlasts the collateral that reported it.
-            let last_valid = version.expires_at - TimeDelta::seconds(1);
+            let last_valid = version.expires_at - SignedDuration::from_secs(1);
             if matches!(verify_to_roots(roots, &quote, &own, last_valid), Err(TeeRefusal::Revoked))
             {
                 return Err(TeeRefusal::Revoked);
@@ -106,7 +106,7 @@ pub(super) fn verify(
 
     let claims = verify_to_roots(roots, &quote, &collateral, now)?;
     let until = i64::try_from(claims.earliest_expiration_date).ok();
-    let until = until.and_then(|seconds| DateTime::from_timestamp(seconds, 0));
+    let until = until.and_then(|seconds| Timestamp::from_second(seconds).ok());
 
     let verified = VerifiedQuote {
         measurements: quote.measurements(),
@@ -147,7 +147,7 @@ fn verify_to_roots(
     roots: &[Vec<u8>],
     quote: &Quote,
     collateral: &Collateral,
-    now: DateTime<Utc>,
+    now: Timestamp,
 ) -> Result<QuoteClaims, TeeRefusal> {
     if !collateral.has_revocation_lists() {
         return Err(TeeRefusal::NoRevocationList);
@@ -163,11 +163,11 @@ fn verify_to_roots(
 
 /// Returns the date of the first update that the platform or its quoting enclave lacks. A firmware's own date
 /// says nothing of when it became out of date, and counts only if the collateral lists no later one.
-fn tcb_date(claims: &QuoteClaims, collateral: &Collateral) -> Option<DateTime<Utc>> {
+fn tcb_date(claims: &QuoteClaims, collateral: &Collateral) -> Option<Timestamp> {
     let [of_platforms, of_enclaves] = collateral.level_dates();
     let next = |own, all: Vec<_>| all.into_iter().filter(|date| *date > own).min().unwrap_or(own);
 
-    let platform = DateTime::from_timestamp(claims.platform.tcb_date_tag.try_into().ok()?, 0)?;
+    let platform = Timestamp::from_second(claims.platform.tcb_date_tag.try_into().ok()?).ok()?;
     let platform = next(platform, of_platforms);
     let enclave = &claims.qe.tcb_level;
     match enclave.tcb_status.into() {
@@ -180,9 +180,9 @@ fn verify_with(
     verifier: QuoteVerifier,
     quote: &Quote,
     collateral: &Collateral,
-    now: DateTime<Utc>,
+    now: Timestamp,
 ) -> Result<QuoteClaims, TeeRefusal> {
-    let now = u64::try_from(now.timestamp()).unwrap_or(0);
+    let now = u64::try_from(now.as_second()).unwrap_or(0);
     let policy = QuotePolicy::claims_only(now);
     let claims =
         verifier.verify_with_policy(quote.as_bytes(), collateral.to_verify(), now, &policy);

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use chrono::{DateTime, TimeDelta, Utc};
+use mosaik::jiff::{SignedDuration, Timestamp};
 use mosaik::{
     GroupKey, Network,
     collections::{ConnectStruct, LockGuard, Locks, Topic},
@@ -24,7 +24,7 @@ pub(super) struct Till {
     pub(super) payments: Vec<u64>,
     pub(super) ticks: u32,
     /// Later than the end of any run.
-    closes_at: Option<DateTime<Utc>>,
+    closes_at: Option<Timestamp>,
     pub(super) has_closed: bool,
 }
 
@@ -32,7 +32,7 @@ pub(super) struct Till {
 impl Till {
     /// Returns the payment's position.
     pub fn pay(&mut self, id: u64, ctx: &ApplyContext) -> usize {
-        self.closes_at.get_or_insert(ctx.timestamp() + TimeDelta::minutes(20));
+        self.closes_at.get_or_insert(ctx.timestamp() + SignedDuration::from_mins(20));
         self.payments.push(id);
         self.payments.len() - 1
     }

@@ -89,7 +89,7 @@ impl StateMachine for Journal {
     }
 
     fn apply(&mut self, entry: u64, ctx: &ApplyContext) -> Extent {
-        let logged_us = ctx.timestamp().timestamp_micros();
+        let logged_us = ctx.timestamp().as_microsecond();
         self.backwards += u64::from(logged_us < self.logged_us);
         self.logged_us = logged_us;
         self.entries.push(entry);

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use anyhow::{Result, anyhow, ensure};
-use chrono::{DateTime, TimeDelta, Utc};
 use futures::StreamExt;
+use mosaik::jiff::{SignedDuration, Timestamp};
 use mosaik::{
     Network,
     collections::{ConnectStruct, Error, Locks, Topic},
@@ -35,7 +35,7 @@ struct Shared {
 #[mosaik::group_state("faults.timers", quorum = 3, consensus = ConsensusConfig::fast(), snapshot_every = 40)]
 #[derive(Clone, Default)]
 struct Alarms {
-    due: DateTime<Utc>,
+    due: Timestamp,
     runs: u64,
     early_runs: u64,
     periods: u64,
@@ -47,7 +47,7 @@ impl Alarms {
     #[timer(at = Some(self.due))]
     fn ring(&mut self, ctx: &ApplyContext) {
         self.early_runs += u64::from(ctx.timestamp() < self.due);
-        (self.due, self.runs) = (ctx.timestamp() + TimeDelta::milliseconds(100), self.runs + 1);
+        (self.due, self.runs) = (ctx.timestamp() + SignedDuration::from_millis(100), self.runs + 1);
     }
 
     #[timer(every = "365000d")]
@@ -146,7 +146,7 @@ impl ServiceWorkload {
         };
         self.delivered.subscribe().wait_for(|delivered| *delivered > end.sequence()).await?;
         drop(self.member.locks().lock(0).await?);
-        let now = Utc::now();
+        let now = Timestamp::now();
         let mut has_rung = self.alarms.watch(move |alarms| alarms.due > now && alarms.periods > 0);
         while has_rung.next().await == Some(false) {}
         let Alarms { runs, early_runs, periods, .. } = self.alarms.read(Alarms::clone);

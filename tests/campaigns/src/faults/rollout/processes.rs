@@ -255,6 +255,6 @@ pub struct TimeOfDay(pub Duration);
 
 impl std::fmt::Display for TimeOfDay {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        (chrono::DateTime::UNIX_EPOCH + self.0).format("%T%.3f").fmt(f)
+        (mosaik::jiff::Timestamp::UNIX_EPOCH + self.0).strftime("%T%.3f").fmt(f)
     }
 }

@@ -18,9 +18,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use chrono::DateTime;
 use futures::{FutureExt, SinkExt, StreamExt};
 use iroh::{EndpointAddr, SecretKey};
+use jiff::Timestamp;
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep, timeout},
@@ -102,7 +102,7 @@ fn parts(seed: u8) -> TransportSetup {
         secret_key: SecretKey::from_bytes(&[seed; 32]),
         start: 1,
         config: Config::default(),
-        clock: Clock::starting_at(DateTime::UNIX_EPOCH),
+        clock: Clock::starting_at(Timestamp::UNIX_EPOCH),
         random: Random::from_seed(u64::from(seed)),
         tasks: Tasks::new(),
     }
