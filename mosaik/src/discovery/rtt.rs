@@ -1,7 +1,7 @@
 //! Round-trip times: as measured on the connections in use, and by pings to those peers that
 //! something on this node could use.
 
-use std::{collections::HashSet, sync::Arc, time::Duration};
+use std::{collections::HashSet, mem::DropGuard, sync::Arc, time::Duration};
 
 use futures::{StreamExt, stream};
 use iroh::EndpointAddr;
@@ -68,22 +68,12 @@ impl Probes {
             return;
         }
 
-        let _guard = RttProbeGuard { probes: self, peer };
+        let _probing = DropGuard::new(peer, |peer| {
+            self.0.send_if_modified(|probed| probed.remove(&peer));
+        });
         if let Some(sample) = measure(reach, to).await {
             reach.shared().sample_rtt(&peer, sample);
         }
-    }
-}
-
-/// Marks a peer as being probed until the probe ends or is cancelled.
-struct RttProbeGuard<'a> {
-    probes: &'a Probes,
-    peer: PeerId,
-}
-
-impl Drop for RttProbeGuard<'_> {
-    fn drop(&mut self) {
-        self.probes.0.send_if_modified(|probed| probed.remove(&self.peer));
     }
 }
 

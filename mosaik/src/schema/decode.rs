@@ -13,7 +13,7 @@ mod tests;
 
 pub use error::DecodeError;
 
-use std::{any::type_name, cell::Cell};
+use std::{any::type_name, cell::Cell, mem::DropGuard};
 
 use castaway::cast;
 use serde::de::{self, DeserializeSeed, Visitor};
@@ -50,28 +50,17 @@ thread_local! {
     static INNER: Cell<DecodeBudget> = const { Cell::new(DecodeBudget::OUTERMOST) };
 }
 
-/// Sets the thread's budget, and restores the previous one on drop.
-struct DecodeBudgetGuard(DecodeBudget);
-
-impl DecodeBudgetGuard {
-    #[inline]
-    fn new(inner: DecodeBudget) -> Self {
-        Self(INNER.replace(inner))
-    }
-}
-
-impl Drop for DecodeBudgetGuard {
-    #[inline]
-    fn drop(&mut self) {
-        INNER.set(self.0);
-    }
+/// Sets the thread's budget, until the guard is dropped.
+#[inline]
+fn enter(budget: DecodeBudget) -> impl Drop {
+    DropGuard::new(INNER.replace(budget), |before| INNER.set(before))
 }
 
 /// Runs `decode` one nesting level deeper, for a value encoded in an outer value's byte string.
 pub(super) fn one_level_deeper<T>(decode: impl FnOnce() -> T) -> Result<T> {
     let inner = INNER.get();
     let levels_left = inner.levels_left.checked_sub(1).ok_or(DecodeError::TooDeep)?;
-    let _within = DecodeBudgetGuard::new(DecodeBudget { levels_left, ..inner });
+    let _within = enter(DecodeBudget { levels_left, ..inner });
     Ok(decode())
 }
 
@@ -162,7 +151,7 @@ impl<'de, I: Input<'de>> BoundedDecoder<I> {
     fn visit_byte_string<V: Visitor<'de>>(&mut self, visitor: V) -> Result<V::Value> {
         let len = self.length()?;
         let owed = self.elements_to_come.saturating_sub(self.input.len().saturating_sub(len));
-        let _within = DecodeBudgetGuard::new(DecodeBudget { levels_left: self.levels_left, owed });
+        let _within = enter(DecodeBudget { levels_left: self.levels_left, owed });
         match self.input.take(len)? {
             InputBytes::Borrowed(bytes) => visitor.visit_borrowed_bytes(bytes),
             InputBytes::Transient(bytes) => visitor.visit_bytes(bytes),

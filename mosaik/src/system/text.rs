@@ -37,13 +37,9 @@ pub fn read(source: impl Read, limit_mib: u64) -> io::Result<String> {
         return Err(invalid(format!("it is larger than {limit_mib} MiB")));
     }
 
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        let (units, []) = bytes.as_chunks() else { return None };
-        char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<_, _>>().ok()
-    };
     let text = match bytes[..] {
-        [0xff, 0xfe, ..] => utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => utf16(u16::from_be_bytes),
+        [0xff, 0xfe, ..] => String::from_utf16le(&bytes).ok(),
+        [0xfe, 0xff, ..] => String::from_utf16be(&bytes).ok(),
         _ => String::from_utf8(bytes).ok(),
     };
     text.ok_or_else(|| invalid("it is not text; save it as UTF-8"))

@@ -1,6 +1,6 @@
 //! Serves an admitted control connection: its streams, its side lanes and its close.
 
-use std::{pin::pin, time::Duration};
+use std::{mem::DropGuard, pin::pin, time::Duration};
 
 use ::iroh::EndpointAddr;
 use bytes::Buf;
@@ -70,46 +70,17 @@ impl ConnectionRegistry for CandidateConnection<'_> {
     }
 }
 
-/// Removes the connection from the table if the hello fails or is cancelled.
-struct ConnectionTableGuard<'a> {
-    transport: &'a Transport,
-    connection: &'a Connection,
-    kept: bool,
-}
-
-impl ConnectionTableGuard<'_> {
-    fn keep(mut self) {
-        self.kept = true;
+/// Counts a hello as in progress until the guard is dropped. Returns `None` if the node refuses new peers.
+fn begin_hello(transport: &Transport) -> Option<impl Drop> {
+    let hellos = &transport.0.hellos;
+    let has_begun = hellos.send_if_modified(|hellos| {
+        hellos.under_way += usize::from(!hellos.refused);
+        !hellos.refused
+    });
+    if !has_begun {
+        return None;
     }
-}
-
-impl Drop for ConnectionTableGuard<'_> {
-    fn drop(&mut self) {
-        if !self.kept {
-            let peer = self.connection.remote_id();
-            self.transport.0.peers.lock().unregister(&peer, hello::tag_of(self.connection));
-        }
-    }
-}
-
-/// Counts a hello as in progress until dropped.
-struct HelloGuard<'a>(&'a Transport);
-
-impl<'a> HelloGuard<'a> {
-    /// Returns `None` if the node refuses new peers.
-    fn begin(transport: &'a Transport) -> Option<Self> {
-        let begun = transport.0.hellos.send_if_modified(|hellos| {
-            hellos.under_way += usize::from(!hellos.refused);
-            !hellos.refused
-        });
-        begun.then(|| Self(transport))
-    }
-}
-
-impl Drop for HelloGuard<'_> {
-    fn drop(&mut self) {
-        self.0.0.hellos.send_modify(|hellos| hellos.under_way -= 1);
-    }
+    Some(DropGuard::new(hellos, |hellos| hellos.send_modify(|hellos| hellos.under_way -= 1)))
 }
 
 /// Runs the hello; on success the peer is admitted and its link is up.
@@ -120,11 +91,14 @@ pub(super) async fn greet(
     begun: Instant,
     dialled: Option<EndpointAddr>,
 ) -> Result<ControlSession, CloseReason> {
-    let under_way = HelloGuard::begin(transport).ok_or(CloseReason::GracefulShutdown)?;
-    let guard = ConnectionTableGuard { transport, connection, kept: false };
+    let under_way = begin_hello(transport).ok_or(CloseReason::GracefulShutdown)?;
+    // The hello may fail, or be cancelled.
+    let unregister = DropGuard::new(connection, |connection| {
+        transport.0.peers.lock().unregister(&connection.remote_id(), hello::tag_of(connection));
+    });
     let greeted = greet_bounded(transport, connection, role, begun).await?;
     let session = admit(transport, connection, greeted, dialled)?;
-    guard.keep();
+    DropGuard::dismiss(unregister);
     drop(under_way);
     Ok(session)
 }

@@ -13,7 +13,7 @@ use super::{
     StateWriter,
     change_buffer::ChangeBuffer,
     expiry::{ExpiryIndex, ExpiryTrigger, Owner},
-    field_formats::{FieldFormats, FieldFormatsScope},
+    field_formats::FieldFormats,
     jobs::WorkCounts,
     kind::{
         CollectionKind, CommandContext, CommandOrigin, ElementSearch, KeyWrite, OwnedEntry,
@@ -355,7 +355,7 @@ impl<K: CollectionKind> DoubleBufferedField<K> {
 
 // The functions below are not generic, so that they are not compiled again for each kind of field.
 
-fn enter_formats(formats: Option<&Arc<FieldFormats>>) -> Option<FieldFormatsScope> {
+fn enter_formats(formats: Option<&Arc<FieldFormats>>) -> Option<impl Drop + use<>> {
     formats.cloned().map(FieldFormats::enter)
 }
 

@@ -5,6 +5,7 @@
 
 use std::{
     cell::RefCell,
+    mem::DropGuard,
     sync::{Arc, OnceLock},
 };
 
@@ -34,18 +35,10 @@ pub(super) struct FieldFormats {
     pub(super) refusal: Arc<OnceLock<FormatRefusal>>,
 }
 
-/// Restores the thread's formats when it is dropped.
-pub(super) struct FieldFormatsScope(Option<Arc<FieldFormats>>);
-
-impl Drop for FieldFormatsScope {
-    fn drop(&mut self) {
-        CURRENT.set(self.0.take());
-    }
-}
-
 impl FieldFormats {
-    pub(super) fn enter(self: Arc<Self>) -> FieldFormatsScope {
-        FieldFormatsScope(CURRENT.replace(Some(self)))
+    /// Makes these the formats of the thread, until the guard is dropped.
+    pub(super) fn enter(self: Arc<Self>) -> impl Drop {
+        DropGuard::new(CURRENT.replace(Some(self)), |before| CURRENT.set(before))
     }
 
     /// Passes stored bytes to `is_it` in the agreed format and, in a replay, in each earlier one, until

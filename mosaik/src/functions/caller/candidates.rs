@@ -3,6 +3,7 @@
 use std::{
     cmp::Reverse,
     collections::BTreeMap,
+    mem::DropGuard,
     sync::{
         Arc,
         atomic::{AtomicU32, Ordering},
@@ -44,24 +45,17 @@ pub(in crate::functions) struct HandlerCandidate {
     calls: Arc<AtomicU32>,
 }
 
-/// Counts a call as in flight until dropped.
-pub(super) struct HandlerLoadGuard<'a>(&'a AtomicU32);
-
-impl Drop for HandlerLoadGuard<'_> {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
 impl HandlerCandidate {
     /// Creates a candidate that the catalog does not list.
     pub(super) fn last_choice(entry: PeerEntry) -> Self {
         Self { entry, rank: usize::MAX, is_listed: false, distance: NOISE, calls: Arc::default() }
     }
 
-    pub(super) fn begin(&self) -> HandlerLoadGuard<'_> {
+    pub(super) fn begin(&self) -> impl Drop {
         self.calls.fetch_add(1, Ordering::Relaxed);
-        HandlerLoadGuard(&self.calls)
+        DropGuard::new(&self.calls, |calls| {
+            calls.fetch_sub(1, Ordering::Relaxed);
+        })
     }
 
     /// The expected latency of a response.

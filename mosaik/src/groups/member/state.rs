@@ -3,6 +3,7 @@
 mod writers;
 
 use std::{
+    mem::DropGuard,
     ops::Deref,
     sync::{
         Arc, OnceLock,
@@ -370,8 +371,12 @@ impl MemberState {
     }
 
     /// Returns a guard that ends the member when the task that holds it is dropped with its runtime.
-    pub(crate) fn end_on_drop(self: &Arc<Self>) -> MemberEndGuard {
-        MemberEndGuard(self.clone())
+    pub(crate) fn end_on_drop(self: &Arc<Self>) -> impl Drop + use<> {
+        DropGuard::new(self.clone(), |member| {
+            if !member.queue().is_closed() {
+                member.end(FailureCause::Stopped);
+            }
+        })
     }
 
     /// Emits an event to all subscribers.
@@ -390,15 +395,5 @@ impl MemberState {
         let sent = self.operations.send((operation, done)).await;
         sent.map_err(|_| OperateError::GroupTerminated)?;
         outcome.await.map_err(|_| OperateError::GroupTerminated)?
-    }
-}
-
-pub(crate) struct MemberEndGuard(Arc<MemberState>);
-
-impl Drop for MemberEndGuard {
-    fn drop(&mut self) {
-        if !self.0.queue().is_closed() {
-            self.0.end(FailureCause::Stopped);
-        }
     }
 }

@@ -1,6 +1,6 @@
 //! What a codec's caller needs from the JSON parts of a value. Serde has no way to pass it along.
 
-use std::{cell::RefCell, thread::LocalKey};
+use std::{cell::RefCell, mem::DropGuard};
 
 use super::texts::JsonTexts;
 
@@ -9,25 +9,10 @@ thread_local! {
     static TEXTS: RefCell<Option<JsonTexts>> = const { RefCell::new(None) };
 }
 
-/// Gives a variable its former value again, also at a panic.
-struct ScopeGuard<T: Default + 'static>(&'static LocalKey<RefCell<T>>, T);
-
-impl<T: Default> ScopeGuard<T> {
-    fn enter(variable: &'static LocalKey<RefCell<T>>, value: T) -> Self {
-        Self(variable, variable.replace(value))
-    }
-}
-
-impl<T: Default> Drop for ScopeGuard<T> {
-    fn drop(&mut self) {
-        self.0.set(std::mem::take(&mut self.1));
-    }
-}
-
 /// Encodes a group's state, in which a value that JSON changes is logged and not refused. The command that
 /// has computed it is applied, so a refusal would only end the group's snapshots.
 pub(crate) fn as_state<R>(encode: impl FnOnce() -> R) -> R {
-    let _scope = ScopeGuard::enter(&IS_STATE, true);
+    let _scope = DropGuard::new(IS_STATE.replace(true), |before| IS_STATE.set(before));
     encode()
 }
 
@@ -37,7 +22,8 @@ pub(super) fn is_state() -> bool {
 
 /// Runs a codec, and also returns the texts of the JSON parts that it has read and written.
 pub(in crate::schema) fn texts_of<R>(codec: impl FnOnce() -> R) -> (R, JsonTexts) {
-    let _scope = ScopeGuard::enter(&TEXTS, Some(JsonTexts::default()));
+    let before = TEXTS.replace(Some(JsonTexts::default()));
+    let _scope = DropGuard::new(before, |before| TEXTS.set(before));
     let result = codec();
     (result, TEXTS.take().unwrap_or_default())
 }

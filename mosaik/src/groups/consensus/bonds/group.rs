@@ -2,6 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    mem::DropGuard,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
@@ -226,9 +227,11 @@ impl BondGroup {
     }
 
     /// Records an outgoing handshake until the guard is dropped.
-    pub(super) fn opening(&self, peer: PeerId) -> OutgoingHandshakeGuard<'_> {
+    pub(super) fn opening(&self, peer: PeerId) -> impl Drop {
         self.opening.lock().insert(peer);
-        OutgoingHandshakeGuard { group: self, peer }
+        DropGuard::new(peer, |peer| {
+            self.opening.lock().remove(&peer);
+        })
     }
 
     /// Returns true if [`Self::join`] would find capacity for a bond with this peer.
@@ -377,18 +380,6 @@ fn is_full(bonds: &BTreeMap<PeerId, BondHandle>, is_observer: bool) -> bool {
 fn emit(permits: &mut mpsc::PermitIterator<'_, Box<BondEvent>>, event: BondEvent) {
     if let Some(permit) = permits.next() {
         permit.send(Box::new(event));
-    }
-}
-
-/// Marks an outgoing handshake as in progress until it is dropped.
-pub(super) struct OutgoingHandshakeGuard<'a> {
-    group: &'a BondGroup,
-    peer: PeerId,
-}
-
-impl Drop for OutgoingHandshakeGuard<'_> {
-    fn drop(&mut self) {
-        self.group.opening.lock().remove(&self.peer);
     }
 }
 

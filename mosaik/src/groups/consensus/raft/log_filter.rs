@@ -5,7 +5,7 @@
 //! setting for them, and a program's subscriber is not ours to change. So openraft's futures are polled under
 //! a subscriber that passes all other events on to the program's.
 
-use std::{cell::RefCell, future::poll_fn, pin::pin, sync::LazyLock};
+use std::{cell::RefCell, future::poll_fn, mem::DropGuard, pin::pin, sync::LazyLock};
 
 use tracing::{
     Dispatch, Event, Level, Metadata, Subscriber,
@@ -36,7 +36,9 @@ pub(super) async fn filtered<F: Future>(future: F) -> F::Output {
     poll_fn(|cx| {
         let program = is_needed().then(|| dispatcher::get_default(Dispatch::clone));
         let _filtered = program.filter(|program| !program.is::<OpenraftFilter>()).map(|program| {
-            (ProgramGuard(PROGRAM.replace(Some(program))), dispatcher::set_default(&FILTER))
+            let restore =
+                DropGuard::new(PROGRAM.replace(Some(program)), |before| PROGRAM.set(before));
+            (restore, dispatcher::set_default(&FILTER))
         });
         future.as_mut().poll(cx)
     })
@@ -69,15 +71,6 @@ macro_rules! is_wanted {
 
 fn is_needed() -> bool {
     is_wanted!(Level::ERROR) && !is_wanted!(Level::DEBUG)
-}
-
-/// Puts the previous value of [`PROGRAM`] back, also after a panic.
-struct ProgramGuard(Option<Dispatch>);
-
-impl Drop for ProgramGuard {
-    fn drop(&mut self) {
-        PROGRAM.set(self.0.take());
-    }
 }
 
 /// It has no spans: they outlive a poll, and could then not find the program's subscriber.

@@ -4,7 +4,10 @@
 //! pre-vote request meanwhile, so retries add nothing to an overload, and end no election that it may
 //! still decide.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem::DropGuard,
+};
 
 use tokio::time::Instant;
 
@@ -27,14 +30,15 @@ pub(super) struct VoteRequests {
     grants: Mutex<BTreeMap<MemberId, (Vote, Instant)>>,
 }
 
-/// Counts a request as outstanding until it is dropped.
-pub(super) struct VoteRequestGuard<'a>(&'a VoteRequests, (MemberId, VoteStage));
-
 impl VoteRequests {
-    /// Returns `None` if such a request is outstanding already.
-    pub(super) fn begin(&self, to: MemberId, stage: VoteStage) -> Option<VoteRequestGuard<'_>> {
-        let is_new = self.outstanding.lock().insert((to, stage));
-        is_new.then(|| VoteRequestGuard(self, (to, stage)))
+    /// Counts a request as outstanding until the guard is dropped. Returns `None` if it is already.
+    pub(super) fn begin(&self, to: MemberId, stage: VoteStage) -> Option<impl Drop> {
+        if !self.outstanding.lock().insert((to, stage)) {
+            return None;
+        }
+        Some(DropGuard::new((to, stage), |request| {
+            self.outstanding.lock().remove(&request);
+        }))
     }
 
     pub(super) fn record_grant(&self, member: MemberId, vote: Vote) {
@@ -50,11 +54,5 @@ impl VoteRequests {
 
     pub(super) fn awaits(&self, member: MemberId, stage: VoteStage) -> bool {
         self.outstanding.lock().contains(&(member, stage))
-    }
-}
-
-impl Drop for VoteRequestGuard<'_> {
-    fn drop(&mut self) {
-        self.0.outstanding.lock().remove(&self.1);
     }
 }

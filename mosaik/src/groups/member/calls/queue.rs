@@ -1,6 +1,7 @@
 //! The queue that passes calls from group handles to the proposer.
 
 use std::{
+    mem::DropGuard,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering},
@@ -180,7 +181,10 @@ impl Queue {
         limit: Duration,
     ) -> Option<SubmittedCall> {
         let until = deadline(call.timeout().unwrap_or(limit));
-        let _waiting = CapacityWaitGuard::new(self);
+        self.waiting.fetch_add(1, Ordering::Relaxed);
+        let _waiting = DropGuard::new(&self.waiting, |waiting| {
+            waiting.fetch_sub(1, Ordering::Relaxed);
+        });
         let _head = timeout_at(until, self.admission_order.lock()).await.ok()?;
 
         loop {
@@ -411,22 +415,6 @@ impl Queue {
 
         drop(waiting);
         self.capacity_freed.notify_waiters();
-    }
-}
-
-/// Counts a caller in `Queue::waiting` until it is dropped.
-struct CapacityWaitGuard<'a>(&'a Queue);
-
-impl<'a> CapacityWaitGuard<'a> {
-    fn new(queue: &'a Queue) -> Self {
-        queue.waiting.fetch_add(1, Ordering::Relaxed);
-        Self(queue)
-    }
-}
-
-impl Drop for CapacityWaitGuard<'_> {
-    fn drop(&mut self) {
-        self.0.waiting.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

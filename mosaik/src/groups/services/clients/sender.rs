@@ -2,7 +2,7 @@
 //!
 //! The client opens its session at its first call, and the sender is silent while it has no call.
 
-use std::{ops::ControlFlow, sync::Arc, time::Duration};
+use std::{mem::DropGuard, ops::ControlFlow, sync::Arc, time::Duration};
 
 use tokio::time::{Instant, sleep};
 
@@ -95,22 +95,16 @@ pub(crate) fn start(
     let watched = connection.clone();
     core.tasks().spawn("groups.founding", async move { watched.watch_founding().await });
 
-    let end = ClientEndGuard(core.clone());
+    // The task may be cancelled, or dropped with its runtime.
+    let end = DropGuard::new(core.clone(), |core| {
+        core.close();
+        core.tasks().cancel();
+    });
     core.tasks().spawn("groups.client", async move {
-        tokio::join!(sender.run(), expire_calls(&end.0, Index::zero));
+        tokio::join!(sender.run(), expire_calls(&end, Index::zero));
         drop(end);
     });
     ClientHandle { connection }
-}
-
-/// Ends the client when its task is cancelled, or dropped with its runtime.
-struct ClientEndGuard(Arc<GroupCaller>);
-
-impl Drop for ClientEndGuard {
-    fn drop(&mut self) {
-        self.0.close();
-        self.0.tasks().cancel();
-    }
 }
 
 /// The way to the leader: the leader itself, or a follower that passes requests on to it.
