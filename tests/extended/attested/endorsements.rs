@@ -198,6 +198,27 @@ fn amd_certificates_and_revocation_lists_are_fetched_and_cached() {
 }
 
 #[test]
+fn standard_collateral_after_the_early_one_fails_each_refresh() {
+    let early = TcbEvaluation {
+        evaluation: 21,
+        validity: Validity::around(day(0)),
+        ..TcbEvaluation::default()
+    };
+    let store = Endorsements::new();
+    store.add(&early.collateral()).unwrap();
+
+    simulate(0, async |_| {
+        for days in [1, 2] {
+            let refreshed = store.refresh(&Manufacturer(Some(days))).await;
+            std::assert_matches!(
+                refreshed,
+                Err(EndorsementError::OlderEvaluation { stored: 21, .. })
+            );
+        }
+    });
+}
+
+#[test]
 fn older_collateral_replaces_nothing_in_memory_or_on_disk() {
     let folder = tempfile::tempdir().unwrap();
     let newer = TcbEvaluation { evaluation: 21, is_revoked: true, ..TcbEvaluation::default() };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use jiff::Timestamp;
 
-use super::{Addition, EndorsementRequest, Endorsements};
+use super::{Addition, EndorsementError, EndorsementRequest, Endorsements};
 use crate::{
     id::UniqueId,
     tickets::tee::{
@@ -42,6 +42,25 @@ impl IntelEndorsements {
         let merged = newest.version()?;
         self.0.insert(version.fmspc, (newest, merged));
         Some(Addition::New(format!("tdx-{}{}.json", hex(&version.fmspc), part.unwrap_or_default())))
+    }
+
+    /// Fails if `content` is collateral that is more recent than the stored one, and yet cannot replace it.
+    pub(super) fn check_edition(&self, content: &[u8]) -> Result<(), EndorsementError> {
+        let Some((collateral, _)) = Collateral::from_json(content) else { return Ok(()) };
+        let Some(offered) = collateral.version() else { return Ok(()) };
+
+        match self.0.get(&offered.fmspc) {
+            Some((_, stored))
+                if offered.issued_at > stored.issued_at
+                    && offered.evaluation < stored.evaluation =>
+            {
+                Err(EndorsementError::OlderEvaluation {
+                    stored: stored.evaluation,
+                    offered: offered.evaluation,
+                })
+            }
+            _ => Ok(()),
+        }
     }
 
     pub(super) fn expiries(&self) -> impl Iterator<Item = (EndorsementRequest, Timestamp)> {

@@ -128,6 +128,18 @@ pub enum EndorsementError {
     /// A signature in Intel's collateral is wrong. Nothing has changed.
     #[error("the collateral has a wrong signature; download it again")]
     Signature,
+    /// Intel's collateral was issued after the stored one, and knows fewer flaws: as its standard edition does
+    /// after the early one. It is not used, since a server could otherwise bring flawed firmware back in.
+    #[error(
+        "the collateral has the evaluation number {offered}, and cannot replace that with {stored}, which \
+         will expire; download Intel's early edition, or empty the cache directory and restart"
+    )]
+    OlderEvaluation {
+        /// The number of the stored collateral.
+        stored: u32,
+        /// That of the refused one.
+        offered: u32,
+    },
     /// A file is damaged, or a file or folder cannot be read or written: check its permissions and the
     /// free space.
     #[error("{}: {reason}", path.display())]
@@ -210,7 +222,8 @@ impl Endorsements {
     ///
     /// # Errors
     /// [`EndorsementError::Unknown`] for any other content; [`EndorsementError::Signature`] for damaged
-    /// collateral; [`EndorsementError::File`] if it cannot be written to the cache directory, in which case it
+    /// collateral; [`EndorsementError::OlderEvaluation`] for another edition of it;
+    /// [`EndorsementError::File`] if it cannot be written to the cache directory, in which case it
     /// is used, and each later call tries to write it again.
     pub fn add(&self, content: &[u8]) -> Result<(), EndorsementError> {
         let mut unsaved = self.unsaved.lock();
@@ -219,15 +232,22 @@ impl Endorsements {
             return Err(EndorsementError::Signature);
         }
 
-        let Some(folder) = &self.folder else { return Ok(()) };
-        if let Addition::New(name) = addition {
-            unsaved.insert(name, content.to_vec());
+        if let Some(folder) = &self.folder {
+            if let Addition::New(name) = addition {
+                unsaved.insert(name, content.to_vec());
+            }
+            while let Some(file) = unsaved.first_entry() {
+                let path = folder.join(file.key());
+                save(&path, file.get())
+                    .and_then(|()| sync_dir(folder))
+                    .map_err(file_error(&path))?;
+                file.remove();
+            }
         }
-        while let Some(file) = unsaved.first_entry() {
-            let path = folder.join(file.key());
-            save(&path, file.get()).and_then(|()| sync_dir(folder)).map_err(file_error(&path))?;
-            file.remove();
-        }
+
+        // Only now, since the revocation lists count in any edition.
+        #[cfg(feature = "tdx")]
+        self.table.read().intel.check_edition(content)?;
         Ok(())
     }
 

@@ -48,8 +48,8 @@ pub(in crate::tickets::tee) struct CollateralVersion {
     /// The kind of processor.
     pub(in crate::tickets::tee) fmspc: [u8; 6],
     /// Grows each time that Intel evaluates firmware anew.
-    pub(super) evaluation: u32,
-    issued_at: Timestamp,
+    pub(in crate::tickets::tee) evaluation: u32,
+    pub(in crate::tickets::tee) issued_at: Timestamp,
     /// The dates of the processors' and the root's revocation lists, which Intel issues separately.
     lists_issued_at: [Option<Timestamp>; 2],
     pub(in crate::tickets::tee) expires_at: Timestamp,
