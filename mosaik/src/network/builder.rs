@@ -14,7 +14,7 @@ use crate::{
     groups::{self, Storage},
     id::{NetworkId, PeerId},
     streams,
-    system::{clock::Clock, encryption::StorageKey},
+    system::{clock::Clock, encryption::StorageKey, tls::TlsRoots},
     tickets::{self, TicketValidator},
     transport::{self, AddressServer, AddressServices, RotatedKeys, sim::SimNet},
 };
@@ -121,6 +121,12 @@ impl NetworkBuilder {
     /// [what is sent to whom](crate::guide::networks#what-is-sent-to-whom).
     pub fn with_relay_mode(mut self, mode: RelayMode) -> Self {
         self.config.relay_mode = mode;
+        self
+    }
+
+    /// Trusts these certificates for relays and address servers, beside the public authorities. It can be repeated.
+    pub fn with_tls_roots(mut self, roots: TlsRoots) -> Self {
+        self.config.tls_roots.extend(roots);
         self
     }
 

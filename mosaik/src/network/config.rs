@@ -16,6 +16,7 @@ use crate::{
     id::NetworkId,
     lifecycle::Shutdown,
     streams,
+    system::tls::TlsRoots,
     tickets::TicketValidator,
     transport::{self, AddressServer, AddressServices, RotatedKeys},
 };
@@ -33,6 +34,8 @@ pub struct NetworkConfig {
     pub address_services: AddressServices,
     /// Address servers in place of those of iroh. Default: none.
     pub address_servers: Vec<AddressServer>,
+    /// The certificates that are trusted for relays and address servers, beside the public authorities.
+    pub tls_roots: TlsRoots,
     /// No relays, no address services, nothing that needs the internet. Default false.
     pub offline: bool,
     /// True if the node reaches other machines even if its network is unguarded. Default false.
@@ -93,6 +96,7 @@ impl Default for NetworkConfig {
             relay_mode: RelayMode::Default,
             address_services: AddressServices::Default,
             address_servers: Vec::new(),
+            tls_roots: TlsRoots::default(),
             offline: false,
             open: false,
             addresses: BTreeSet::new(),

@@ -59,7 +59,7 @@ pub use crate::{
     discovery::roles::{RoleError, Roles},
     id::{NetworkId, PeerId},
     lifecycle::{DrainGuard, NotReady, Readiness, ReadinessGuard},
-    system::encryption::StorageKey,
+    system::{encryption::StorageKey, tls::TlsRoots},
     transport::{
         AddressServer, AddressServerError, AddressServices, BindError, CloseReason,
         Config as TransportConfig, ConfigError as TransportConfigError, RotatedKeys,

@@ -665,6 +665,7 @@ fn options(config: &NetworkConfig, secret_key: &SecretKey) -> EndpointOptions {
             relays: config.relay_mode.clone(),
             address_services: config.address_services,
             address_servers: config.address_servers.clone(),
+            tls_roots: config.tls_roots.clone(),
         }
     };
     EndpointOptions {

@@ -148,6 +148,11 @@ pub(crate) struct MosaikFlags {
     )]
     pub(crate) relay: Vec<Relay>,
 
+    /// File with further certificates to trust for relays and address servers, in PEM [env:
+    /// MOSAIK_TLS_ROOT_FILE]
+    #[arg(long, id = "mosaik-tls-root-file", value_name = "FILE")]
+    pub(crate) tls_root_file: Option<PathBuf>,
+
     /// Carry streams and replication over TCP to peers that do too, which is faster; listens on the
     /// number of the UDP port [env: MOSAIK_TCP_LANES=true]
     #[arg(

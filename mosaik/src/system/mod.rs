@@ -1,5 +1,5 @@
 //! A node's access to its machine: time, randomness, tasks, the disk, files, encryption, memory, panics,
-//! text and HTTP sockets. Tests replace the first four.
+//! text, HTTP sockets and trust in servers. Tests replace the first four.
 
 pub(crate) mod clock;
 pub(crate) mod disk;
@@ -13,3 +13,4 @@ pub(crate) mod random;
 pub(crate) mod spans;
 pub(crate) mod tasks;
 pub(crate) mod text;
+pub(crate) mod tls;

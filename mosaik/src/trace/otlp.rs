@@ -5,16 +5,15 @@ use std::{collections::HashMap, env, error::Error, thread, time::Duration};
 use opentelemetry::{propagation::TextMapPropagator, trace::TracerProvider};
 use opentelemetry_otlp::{SpanExporter, WithHttpConfig};
 use opentelemetry_sdk::{propagation::TraceContextPropagator, trace::SdkTracerProvider};
-use tokio_rustls::rustls::{
-    ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, pem::PemObject},
-};
 use tracing::{Level, Span, Subscriber, level_filters::LevelFilter};
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 use tracing_subscriber::{Layer, filter::Targets, registry::LookupSpan};
 
 use super::{Propagator, TraceContext, set_propagator};
-use crate::system::text::{clean, switch};
+use crate::system::{
+    text::{clean, switch},
+    tls::TlsRoots,
+};
 
 /// The timeout of an export that the specification names as the default.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -142,10 +141,7 @@ fn span_exporter() -> Result<SpanExporter, BoxedError> {
     };
 
     // The exporter's own client would need a provider of cryptography to be installed for the whole process.
-    let tls = ClientConfig::builder_with_provider(iroh::tls::default_provider())
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(trusted_roots()?)
-        .with_no_client_auth();
+    let tls = trusted_roots()?.config().client_config(iroh::tls::default_provider())?;
     let client = reqwest::blocking::Client::builder()
         .tls_backend_preconfigured(tls)
         .timeout(timeout)
@@ -154,17 +150,10 @@ fn span_exporter() -> Result<SpanExporter, BoxedError> {
     Ok(SpanExporter::builder().with_http().with_http_client(client).build()?)
 }
 
-fn trusted_roots() -> Result<RootCertStore, BoxedError> {
-    let mut roots = RootCertStore::from_iter(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
-    let Some(path) = otlp_variable("CERTIFICATE") else { return Ok(roots) };
-
-    let pem = crate::system::text::read_file(path.as_ref())
-        .map_err(|error| format!("cannot read {path}: {error}"))?;
-    let certificates = CertificateDer::pem_slice_iter(pem.as_bytes()).filter_map(Result::ok);
-    match roots.add_parsable_certificates(certificates) {
-        (0, _) => Err(format!("{path} holds no certificate in PEM").into()),
-        _ => Ok(roots),
-    }
+fn trusted_roots() -> Result<TlsRoots, BoxedError> {
+    let Some(path) = otlp_variable("CERTIFICATE") else { return Ok(TlsRoots::default()) };
+    let roots = std::fs::read(&path).and_then(TlsRoots::from_pem);
+    Ok(roots.map_err(|error| format!("cannot use {path}: {error}"))?)
 }
 
 /// Reads a setting of the exporter. Its variable for traces wins over the general one.

@@ -15,6 +15,7 @@ mod misfits;
 #[cfg(unix)]
 mod program;
 mod readiness;
+mod relays;
 mod restarts;
 mod roles;
 

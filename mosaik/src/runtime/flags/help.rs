@@ -19,7 +19,7 @@ const HEADINGS: [(&str, &[&str]); 8] = [
         "Finding peers",
         &["bootstrap", "mdns", "dht", "dht-node", "address-server", "address-services"],
     ),
-    ("Addresses", &["bind", "advertise", "relay", "tcp-lanes"]),
+    ("Addresses", &["bind", "advertise", "relay", "tls-root-file", "tcp-lanes"]),
     ("Describing the node", &["tag", "label", "failure-domain"]),
     ("Storage", &["data-dir", "storage", "await-restore", "join-only"]),
     ("Rollouts", &["upgrade", "build-id", "shutdown-timeout", "shutdown-delay"]),

@@ -25,6 +25,9 @@ pub(crate) enum SettingsError {
     #[cfg(feature = "jwt")]
     Policy { path: PathBuf, source: io::Error },
 
+    #[error("cannot use the certificates in {}", path.display())]
+    TlsRoots { path: PathBuf, source: io::Error },
+
     #[error("a confidential node refuses {setting}, by which its host could read or forge values")]
     Confidential { setting: &'static str },
 

@@ -44,7 +44,7 @@ use crate::{
     id::Tag,
     lifecycle::Shutdown,
     network::{AddressServer, AddressServices, KeySource, NetworkBuilder, refuse_links},
-    system::text,
+    system::{text, tls::TlsRoots},
     transport::RotatedKeys,
 };
 
@@ -75,6 +75,7 @@ pub(crate) struct ProgramSettings {
     rotated_secrets: Option<RotatedKeys>,
     rotated_keys: Vec<(String, RotatedKeys)>,
     pub(crate) relays: RelayMode,
+    tls_roots: TlsRoots,
     tcp_lanes: bool,
     pub(crate) address_services: AddressServices,
     pub(crate) address_servers: Vec<AddressServer>,
@@ -196,6 +197,10 @@ impl ProgramSettings {
                 )?,
             },
             relays: relays::mode(or_else(flags.relay, || env.list("MOSAIK_RELAY", "URL", parsed))?),
+            tls_roots: match flags.tls_root_file.or_else(|| env.path("MOSAIK_TLS_ROOT_FILE")) {
+                Some(path) => read_tls_roots(&path)?,
+                None => TlsRoots::default(),
+            },
             joins_only: match flags.join_only {
                 Some(joins_only) => joins_only,
                 None => env.flag("MOSAIK_JOIN_ONLY")?.unwrap_or_default(),
@@ -284,6 +289,7 @@ impl ProgramSettings {
             .with_shutdown_timeout(self.shutdown_timeout)
             .with_shutdown_delay(self.shutdown_delay)
             .with_relay_mode(self.relays.clone())
+            .with_tls_roots(self.tls_roots.clone())
             .with_tcp_lanes(self.tcp_lanes)
             .with_address_services(self.address_services);
 
@@ -330,6 +336,12 @@ impl ProgramSettings {
 
 fn read_keys(path: PathBuf) -> Result<RotatedKeys, SettingsError> {
     RotatedKeys::from_file(&path).map_err(|source| SettingsError::ReadSecret { path, source })
+}
+
+fn read_tls_roots(given: &std::path::Path) -> Result<TlsRoots, SettingsError> {
+    let path = crate::system::text::path(given);
+    let roots = std::fs::read(&path).and_then(TlsRoots::from_pem);
+    roots.map_err(|source| SettingsError::TlsRoots { path, source })
 }
 
 #[cfg(feature = "jwt")]

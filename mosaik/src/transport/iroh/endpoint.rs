@@ -52,6 +52,7 @@ impl IrohEndpoint {
             .await
             .map_err(|error| BindError::Bind(format!("{error:#}")))?;
 
+        super::relays::watch_named(&inner, &options.internet, tasks);
         let addr = follow_addr(&inner, &options, tasks);
         let sides = Arc::new(SideLaneConfigs::new(&inner, config));
         let bound = Arc::new(BoundEndpoint::new(inner));

@@ -6,6 +6,7 @@ mod connection;
 mod endpoint;
 mod identify;
 mod options;
+mod relays;
 mod sockets;
 
 pub use address_server::{AddressServer, AddressServerError};

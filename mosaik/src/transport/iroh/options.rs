@@ -12,9 +12,12 @@ use super::{
     address_server::AddressServer,
     sockets::{BindError, Socket},
 };
-use crate::transport::{
-    config::Config,
-    connection::{FlowLimits, LaneKind},
+use crate::{
+    system::tls::TlsRoots,
+    transport::{
+        config::Config,
+        connection::{FlowLimits, LaneKind},
+    },
 };
 
 /// Maximum unacknowledged bytes on one connection. Beyond it the writes of every stream wait, so it
@@ -48,6 +51,7 @@ pub(crate) enum Internet {
         address_services: AddressServices,
         /// These replace iroh's address servers.
         address_servers: Vec<AddressServer>,
+        tls_roots: TlsRoots,
     },
 }
 
@@ -110,8 +114,14 @@ fn with_internet(internet: &Internet) -> endpoint::Builder {
             .relay_mode(RelayMode::Disabled)
             .portmapper_config(PortmapperConfig::Disabled)
             .net_report_config(NetReportConfig::minimal()),
-        Internet::Used { relays, address_services, address_servers } => {
-            let builder = endpoint::Endpoint::builder(presets::N0).relay_mode(relays.clone());
+        Internet::Used { relays, address_services, address_servers, tls_roots } => {
+            let mut builder = endpoint::Endpoint::builder(presets::N0)
+                .relay_mode(relays.clone())
+                .ca_tls_config(tls_roots.config());
+            if let Some(proxy) = super::relays::proxy_from_env(relays) {
+                builder = builder.proxy_url(proxy);
+            }
+
             match (address_services, &address_servers[..], relays) {
                 (AddressServices::Default, [], RelayMode::Disabled)
                 | (AddressServices::Disabled, ..) => builder.clear_address_lookup(),
@@ -155,7 +165,12 @@ mod tests {
         let address_servers = own.iter().map(|server| server.parse().unwrap()).collect();
         format!(
             "{:?}",
-            with_internet(&Internet::Used { relays, address_services, address_servers })
+            with_internet(&Internet::Used {
+                relays,
+                address_services,
+                address_servers,
+                tls_roots: TlsRoots::default()
+            })
         )
     }
 

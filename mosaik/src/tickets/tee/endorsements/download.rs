@@ -12,13 +12,9 @@ use tokio::{
     sync::Mutex,
     time::{Instant, sleep_until},
 };
-use tokio_rustls::rustls::{
-    ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, pem::PemObject},
-};
 
 use super::{EndorsementRequest, EndorsementSource, MAX_BYTES};
-use crate::util::hex::hex;
+use crate::{system::tls::TlsRoots, util::hex::hex};
 
 const INTEL_PCS: &str = "https://api.trustedservices.intel.com";
 /// The revocation list of Intel's root, which only a PCCS serves among the others.
@@ -54,7 +50,7 @@ pub struct Downloader {
     amd: VendorServer,
     /// The value of Intel's parameter `update`.
     update: &'static str,
-    roots: RootCertStore,
+    roots: TlsRoots,
 }
 
 #[derive(Debug)]
@@ -82,7 +78,7 @@ impl Downloader {
             intel: VendorServer::at(INTEL_PCS),
             amd: VendorServer::at(AMD_KDS),
             update: "standard",
-            roots: RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() },
+            roots: TlsRoots::default(),
         }
     }
 
@@ -104,22 +100,17 @@ impl Downloader {
         Self { update: "early", ..self }
     }
 
-    /// Trusts this authority for TLS too, beside the public ones.
+    /// Trusts these [certificates](TlsRoots) too, such as the self-signed one of a PCCS.
     ///
     /// # Errors
     /// If it is no certificate in PEM.
     pub fn with_tls_root(mut self, certificate: impl AsRef<[u8]>) -> io::Result<Self> {
-        let text = crate::system::text::read(certificate.as_ref(), 1)?;
-        let root = CertificateDer::from_pem_slice(crate::system::text::clean(&text).as_bytes());
-        self.roots.add(root.map_err(io::Error::other)?).map_err(io::Error::other)?;
+        self.roots.extend(TlsRoots::from_pem(certificate)?);
         Ok(self)
     }
 
     fn client(&self) -> Result<Client, DownloadError> {
-        let tls = ClientConfig::builder_with_provider(iroh::tls::default_provider())
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(self.roots.clone())
-            .with_no_client_auth();
+        let tls = self.roots.config().client_config(iroh::tls::default_provider())?;
         Ok(Client::builder().tls_backend_preconfigured(tls).timeout(TIMEOUT).build()?)
     }
 
