@@ -54,6 +54,8 @@ async fn archive(ledger: &LedgerHandle, url: &str) -> Result<()> {
 async fn connect(url: &str) -> Result<Client> {
     let (database, connection) = tokio_postgres::connect(url, NoTls).await?;
     tokio::spawn(connection);
+    // Otherwise a statement that waits for a lock outlasts our timeout, and keeps its connection.
+    database.batch_execute("SET statement_timeout = '4s'").await?;
     database.batch_execute(CREATE).await?;
     Ok(database)
 }

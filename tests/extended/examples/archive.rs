@@ -188,6 +188,14 @@ fn each_deposit_has_one_row_through_kills_of_either_side() {
         database.start();
         service.await_archiving();
 
+        // The archiver gives up twice meanwhile. None of its statements may wait on.
+        let waiting = database.query(
+            "BEGIN; LOCK deposits; SELECT pg_sleep(13); SELECT 'waiting: ' || count(*) FROM pg_locks WHERE NOT granted",
+        );
+        let waiting = waiting.unwrap();
+        assert!(waiting.ends_with("waiting: 0") || waiting.ends_with("waiting: 1"), "{waiting}");
+        service.await_archiving();
+
         // One of them archives, and one leads.
         for (number, node) in nodes.iter_mut().enumerate() {
             node.kill();
