@@ -124,6 +124,14 @@ impl NetworkBuilder {
         self
     }
 
+    /// States the bytes that the process may take, where it cannot see its
+    /// [limit](crate::guide::storage#memory). A lower limit of the system counts instead. It holds for all nodes of
+    /// the process, from this one's start.
+    pub const fn with_memory_limit(mut self, bytes: u64) -> Self {
+        self.config.memory_limit = Some(bytes);
+        self
+    }
+
     /// Trusts these certificates for relays and address servers, beside the public authorities. It can be repeated.
     pub fn with_tls_roots(mut self, roots: TlsRoots) -> Self {
         self.config.tls_roots.extend(roots);

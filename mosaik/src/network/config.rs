@@ -36,6 +36,8 @@ pub struct NetworkConfig {
     pub address_servers: Vec<AddressServer>,
     /// The certificates that are trusted for relays and address servers, beside the public authorities.
     pub tls_roots: TlsRoots,
+    /// The bytes that the process may take. Default: the system's limit.
+    pub memory_limit: Option<u64>,
     /// No relays, no address services, nothing that needs the internet. Default false.
     pub offline: bool,
     /// True if the node reaches other machines even if its network is unguarded. Default false.
@@ -97,6 +99,7 @@ impl Default for NetworkConfig {
             address_services: AddressServices::Default,
             address_servers: Vec::new(),
             tls_roots: TlsRoots::default(),
+            memory_limit: None,
             offline: false,
             open: false,
             addresses: BTreeSet::new(),

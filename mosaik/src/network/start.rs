@@ -310,6 +310,10 @@ impl NodeContext {
         };
         let clock = sim.map_or_else(Clock::system, SimulatedNode::clock);
 
+        if let Some(bytes) = config.memory_limit {
+            crate::system::memory::state_limit(bytes);
+        }
+
         let tasks = Tasks::of_node(&network_id, &secret_key.public());
         let leaving = Tasks::new();
         let readiness = Readiness::starting();

@@ -54,12 +54,13 @@ pub mod text {
 
 /// Variables that describe one particular node. An observer ignores them: with a service's key it
 /// would take that service's place in the network.
-const OF_ONE_NODE: [&str; 14] = [
+const OF_ONE_NODE: [&str; 15] = [
     "MOSAIK_SECRET_KEY_FILE",
     "MOSAIK_STORAGE_KEY_FILE",
     "MOSAIK_POLICY_FILE",
     "MOSAIK_DATA_DIR",
     "MOSAIK_STORAGE",
+    "MOSAIK_MEMORY_LIMIT",
     "MOSAIK_BIND",
     "MOSAIK_ADVERTISE",
     "MOSAIK_TAG",

@@ -14,7 +14,7 @@ pub(super) use self::roles::{ClusterMode, RoleFlags};
 use super::{
     parameters::NetworkCount,
     relays::Relay,
-    values::{address, build_id, failure_domain, group_file, parsed, span},
+    values::{address, build_id, failure_domain, group_file, memory_limit, parsed, span},
 };
 use crate::{
     discovery::{Bootstrap, Label, Roles},
@@ -232,6 +232,11 @@ pub(crate) struct MosaikFlags {
     /// Directory that keeps this node's key and its groups [env: MOSAIK_DATA_DIR]
     #[arg(long, id = "mosaik-data-dir", value_name = "DIR")]
     pub(crate) data_dir: Option<PathBuf>,
+
+    /// Memory that the process may take, such as 2GiB, if it cannot see that limit itself [env:
+    /// MOSAIK_MEMORY_LIMIT]
+    #[arg(long, id = "mosaik-memory-limit", value_name = "SIZE", value_parser = memory_limit)]
+    pub(crate) memory_limit: Option<u64>,
 
     /// Storage of the groups and collections that name none: disk, the default with --data-dir, or
     /// memory [env: MOSAIK_STORAGE]

@@ -26,6 +26,14 @@ pub(super) fn address(text: &str) -> Result<SocketAddr, &'static str> {
     address.map_err(|_| "expected an IP address and a port, such as 10.0.0.5:4700 or :4700")
 }
 
+/// Reads a limit of memory. One without a unit, such as `512`, is too likely meant as more than bytes.
+pub(super) fn memory_limit(text: &str) -> Result<u64, &'static str> {
+    match parsed::<bytesize::ByteSize>(text) {
+        Ok(size) if size >= bytesize::ByteSize::mib(1) => Ok(size.as_u64()),
+        _ => Err("a limit of memory is at least 1 MiB, and is written as 512MiB, 2GB or in bytes"),
+    }
+}
+
 pub(super) fn failure_domain(text: &str) -> Result<Label, discovery::Error> {
     format!("{FAILURE_DOMAIN}={}", clean(text)).parse()
 }

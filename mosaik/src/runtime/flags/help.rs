@@ -21,7 +21,7 @@ const HEADINGS: [(&str, &[&str]); 8] = [
     ),
     ("Addresses", &["bind", "advertise", "relay", "tls-root-file", "tcp-lanes"]),
     ("Describing the node", &["tag", "label", "failure-domain"]),
-    ("Storage", &["data-dir", "storage", "await-restore", "join-only"]),
+    ("Storage", &["data-dir", "storage", "memory-limit", "await-restore", "join-only"]),
     ("Rollouts", &["upgrade", "build-id", "shutdown-timeout", "shutdown-delay"]),
     ("Monitoring", &["prometheus-addr", "inspection", "verbose"]),
 ];

@@ -50,7 +50,7 @@ mod tests {
         advertise tag label failure-domain offline open relay tcp-lanes address-server address-services mdns dht \
         dht-node data-dir storage policy-file await-restore join-only upgrade prometheus-addr \
         shutdown-timeout shutdown-delay inspection role role-index local-cluster console-token-file \
-        console-host tls-root-file";
+        console-host tls-root-file memory-limit";
 
     /// The other flags, each with a value and its variable.
     const REFUSED: [(&str, &str, Option<&str>); 5] = [

@@ -76,6 +76,7 @@ pub(crate) struct ProgramSettings {
     rotated_keys: Vec<(String, RotatedKeys)>,
     pub(crate) relays: RelayMode,
     tls_roots: TlsRoots,
+    memory_limit: Option<u64>,
     tcp_lanes: bool,
     pub(crate) address_services: AddressServices,
     pub(crate) address_servers: Vec<AddressServer>,
@@ -201,6 +202,14 @@ impl ProgramSettings {
                 Some(path) => read_tls_roots(&path)?,
                 None => TlsRoots::default(),
             },
+            memory_limit: match flags.memory_limit {
+                Some(bytes) => Some(bytes),
+                None => env.value(
+                    "MOSAIK_MEMORY_LIMIT",
+                    "size such as 512MiB or 2GB",
+                    super::values::memory_limit,
+                )?,
+            },
             joins_only: match flags.join_only {
                 Some(joins_only) => joins_only,
                 None => env.flag("MOSAIK_JOIN_ONLY")?.unwrap_or_default(),
@@ -295,6 +304,9 @@ impl ProgramSettings {
 
         for server in &self.address_servers {
             builder = builder.with_address_server(server.clone());
+        }
+        if let Some(bytes) = self.memory_limit {
+            builder = builder.with_memory_limit(bytes);
         }
         if let Some(id) = &self.build_id {
             builder = builder.with_build_id(id);

@@ -165,6 +165,17 @@ fn tcp_lanes_are_off_unless_a_flag_or_the_environment_says_so() {
 }
 
 #[test]
+fn memory_limit_has_a_unit_or_is_in_bytes() {
+    let limit = |text| resolve(MosaikFlags::default(), &[("MOSAIK_MEMORY_LIMIT", text)]);
+    for text in ["2GiB", "2 gib", "2Gi", "2147483648"] {
+        assert_eq!(limit(text).unwrap().memory_limit, Some(2 << 30), "{text}");
+    }
+    for text in ["512", "much"] {
+        assert!(limit(text).unwrap_err().to_string().ends_with("no size such as 512MiB or 2GB"));
+    }
+}
+
+#[test]
 fn address_servers_are_named_by_flags_or_environment() {
     let chosen = |flags, env: &[(&str, &str)]| resolve(flags, env).unwrap().address_servers;
     let server = |text: &str| text.parse::<AddressServer>().unwrap();
