@@ -27,6 +27,11 @@ pub(super) fn start_with_traces(
     if is_confidential && OtlpExporter::is_requested() {
         tracing::warn!("the OTEL_ variables have no effect on a confidential node");
     }
+    if exporter.is_some() {
+        for name in OtlpExporter::ignored_variables() {
+            tracing::warn!("the export of traces does not support {name}, and ignores it");
+        }
+    }
     Ok(exporter)
 }
 

@@ -3,8 +3,11 @@
 use std::{collections::HashMap, env, error::Error, thread, time::Duration};
 
 use opentelemetry::{propagation::TextMapPropagator, trace::TracerProvider};
-use opentelemetry_otlp::{SpanExporter, WithHttpConfig};
-use opentelemetry_sdk::{propagation::TraceContextPropagator, trace::SdkTracerProvider};
+use opentelemetry_otlp::{SpanExporter, WithExportConfig, WithHttpConfig};
+use opentelemetry_sdk::{
+    propagation::TraceContextPropagator,
+    trace::{Sampler, SdkTracerProvider},
+};
 use tracing::{Level, Span, Subscriber, level_filters::LevelFilter};
 use tracing_opentelemetry::OpenTelemetrySpanExt;
 use tracing_subscriber::{Layer, filter::Targets, registry::LookupSpan};
@@ -17,6 +20,8 @@ use crate::system::{
 
 /// The timeout of an export that the specification names as the default.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The timeout that stands for none. The exporter needs one, and adds it to the present time.
+const NO_TIMEOUT: Duration = Duration::from_hours(365 * 24);
 /// The wait for the last spans. After a shutdown of 9 s it still fits into the 10 s of `docker stop`.
 const LAST_EXPORT: Duration = Duration::from_millis(900);
 
@@ -24,6 +29,13 @@ const LAST_EXPORT: Duration = Duration::from_millis(900);
 /// connection, and so belong to no request. The exporter's own would each cause another export.
 const UNEXPORTED: &str = "mosaik:: h2:: hickory_ hyper:: hyper_util:: iroh:: iroh_ mainline:: net_report \
     netwatch:: noq:: noq_ openraft:: opentelemetry portmapper:: qmux:: reqwest::";
+
+/// The variables that have an effect, after `OTEL_`. Those of the exporter also have a form with `TRACES_`.
+const SUPPORTED: &str = "BSP_MAX_EXPORT_BATCH_SIZE BSP_MAX_QUEUE_SIZE BSP_SCHEDULE_DELAY \
+    EXPORTER_OTLP_CERTIFICATE EXPORTER_OTLP_COMPRESSION EXPORTER_OTLP_ENDPOINT EXPORTER_OTLP_HEADERS \
+    EXPORTER_OTLP_PROTOCOL EXPORTER_OTLP_TIMEOUT RESOURCE_ATTRIBUTES SDK_DISABLED SERVICE_NAME \
+    SPAN_ATTRIBUTE_COUNT_LIMIT SPAN_EVENT_COUNT_LIMIT SPAN_LINK_COUNT_LIMIT TRACES_EXPORTER TRACES_SAMPLER \
+    TRACES_SAMPLER_ARG";
 
 type BoxedError = Box<dyn Error + Send + Sync>;
 
@@ -78,7 +90,7 @@ impl OtlpExporter {
     /// variables. HTTPS trusts the public authorities, and those in `OTEL_EXPORTER_OTLP_CERTIFICATE`.
     ///
     /// # Errors
-    /// If a variable is invalid, or asks for gRPC, JSON or compression.
+    /// If a variable is invalid, or asks for gRPC, JSON, compression, or another exporter than `otlp`.
     pub fn from_env() -> Result<Option<Self>, OtlpError> {
         if !Self::is_requested() {
             return Ok(None);
@@ -87,12 +99,29 @@ impl OtlpExporter {
         // The blocking client has a runtime of its own, and cannot be built inside another.
         let exporter = thread::spawn(span_exporter).join();
         let exporter = exporter.unwrap_or_else(|_| Err("the exporter has panicked".into()));
-        let provider =
-            SdkTracerProvider::builder().with_batch_exporter(exporter.map_err(OtlpError)?);
+        let provider = SdkTracerProvider::builder()
+            .with_sampler(sampler().map_err(OtlpError)?)
+            .with_batch_exporter(exporter.map_err(OtlpError)?);
 
         // A propagator that the program has set stays.
         let _ = set_propagator(OpenTelemetry);
         Ok(Some(Self(provider.build())))
+    }
+
+    /// Returns the names of the `OTEL_*` variables that are set and have no effect, such as that of a client's
+    /// certificate. `#[mosaik::main]` warns of them.
+    #[must_use]
+    pub fn ignored_variables() -> Vec<String> {
+        let mut ignored = Vec::new();
+        for (name, value) in env::vars_os() {
+            let name = name.to_string_lossy();
+            let Some(setting) = name.strip_prefix("OTEL_") else { continue };
+            let setting = setting.replace("OTLP_TRACES_", "OTLP_");
+            if !value.is_empty() && !SUPPORTED.split(' ').any(|supported| supported == setting) {
+                ignored.push(name.into_owned());
+            }
+        }
+        ignored
     }
 
     pub(crate) fn is_requested() -> bool {
@@ -126,17 +155,24 @@ impl Drop for OtlpExporter {
 }
 
 fn span_exporter() -> Result<SpanExporter, BoxedError> {
-    if let Some(protocol) = otlp_variable("PROTOCOL").filter(|name| name != "http/protobuf") {
+    if let Some(exporter) = variable("OTEL_TRACES_EXPORTER")
+        && !exporter.eq_ignore_ascii_case("otlp")
+    {
+        return Err(format!("the exporter {exporter} is not supported; use otlp").into());
+    }
+    if let Some(protocol) = otlp_variable("PROTOCOL")
+        && !protocol.eq_ignore_ascii_case("http/protobuf")
+    {
         return Err(format!(
             "the protocol {protocol} is not supported; use http/protobuf, usually at port 4318"
         )
         .into());
     }
 
-    let timeout = match otlp_variable("TIMEOUT") {
-        Some(text) => {
-            Duration::from_millis(text.parse().or(Err("the timeout is no number of milliseconds"))?)
-        }
+    let timeout = match otlp_variable("TIMEOUT").map(|text| text.parse()) {
+        Some(Ok(0)) => NO_TIMEOUT,
+        Some(Ok(millis)) => Duration::from_millis(millis).min(NO_TIMEOUT),
+        Some(Err(_)) => return Err("the timeout is no number of milliseconds".into()),
         None => DEFAULT_TIMEOUT,
     };
 
@@ -147,7 +183,29 @@ fn span_exporter() -> Result<SpanExporter, BoxedError> {
         .timeout(timeout)
         .build()?;
 
-    Ok(SpanExporter::builder().with_http().with_http_client(client).build()?)
+    Ok(SpanExporter::builder()
+        .with_http()
+        .with_http_client(client)
+        .with_timeout(timeout)
+        .build()?)
+}
+
+/// The library reads these variables too, but samples everything unless the name is in lower case.
+fn sampler() -> Result<Sampler, BoxedError> {
+    let name = variable("OTEL_TRACES_SAMPLER").unwrap_or_else(|| "parentbased_always_on".into());
+    let name = name.to_lowercase();
+    let of_roots = name.strip_prefix("parentbased_");
+
+    let sampler = match of_roots.unwrap_or(&name) {
+        "always_on" => Sampler::AlwaysOn,
+        "always_off" => Sampler::AlwaysOff,
+        "traceidratio" => {
+            let ratio = variable("OTEL_TRACES_SAMPLER_ARG").map_or(Ok(1.0), |text| text.parse());
+            Sampler::TraceIdRatioBased(ratio.or(Err("the sampler's ratio is no number"))?)
+        }
+        _ => return Err(format!("the sampler {name} is not supported").into()),
+    };
+    Ok(if of_roots.is_some() { Sampler::ParentBased(Box::new(sampler)) } else { sampler })
 }
 
 fn trusted_roots() -> Result<TlsRoots, BoxedError> {

@@ -131,10 +131,26 @@ fn standard_variables_export_the_spans_of_a_request() {
     let refused = run("--role traced", &[endpoint, ("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc")]);
     assert!(refused.code == 1 && refused.log.contains("use http/protobuf"), "{}", refused.log);
 
-    let named = [("OTEL_SERVICE_NAME", "the-shop"), ("OTEL_EXPORTER_OTLP_HEADERS", "token=abc")];
-    let ended =
-        run("--role traced", &[endpoint, direct, named[0], named[1], ("MOSAIK_LOG", "warn")]);
+    assert_eq!(
+        run("--role traced", &[endpoint, direct, ("OTEL_TRACES_SAMPLER", "ALWAYS_OFF")]).code,
+        0
+    );
+    assert!(requests.try_recv().is_err());
+
+    let variables = [
+        endpoint,
+        direct,
+        ("OTEL_SERVICE_NAME", "the-shop"),
+        ("OTEL_EXPORTER_OTLP_HEADERS", "token=abc"),
+        ("OTEL_EXPORTER_OTLP_PROTOCOL", "HTTP/protobuf"),
+        ("OTEL_EXPORTER_OTLP_TRACES_TIMEOUT", "0"),
+        ("OTEL_EXPORTER_OTLP_CLIENT_KEY", "key.pem"),
+        ("MOSAIK_LOG", "warn"),
+    ];
+    let ended = run("--role traced", &variables);
     assert_eq!(ended.code, 0, "{}", ended.log);
+    assert_eq!(ended.log.matches("does not support OTEL_").count(), 1, "{}", ended.log);
+    assert!(ended.log.contains("OTEL_EXPORTER_OTLP_CLIENT_KEY"), "{}", ended.log);
 
     let sent = String::from_iter(requests.try_iter());
     for part in [
