@@ -9,7 +9,7 @@ use chacha20poly1305::{
     aead::{self, Buffer},
 };
 
-use super::{random::Random, text};
+use super::{random::system_bytes, text};
 use crate::util::{
     hex::{array_from_hex, hex},
     rope::Rope,
@@ -96,8 +96,6 @@ pub(crate) struct Cipher {
     aead: XChaCha20Poly1305,
     mac_key: [u8; 32],
     pub(crate) fingerprint: KeyFingerprint,
-    /// Never seeded, not even in a simulation, since a repeated nonce reveals the plain bytes.
-    nonces: Random,
 }
 
 impl Cipher {
@@ -109,7 +107,6 @@ impl Cipher {
             ),
             mac_key: blake3::derive_key("mosaik 2027-01 storage authentication", key),
             fingerprint: std::array::from_fn(|at| fingerprint[at]),
-            nonces: Random::from_system(),
         }
     }
 
@@ -121,7 +118,8 @@ impl Cipher {
 
     /// Begins an encryption.
     pub(crate) fn encryptor(&self, context: &[u8]) -> Encryptor {
-        let nonce: [u8; NONCE_BYTES] = self.nonces.bytes();
+        // Never seeded, not even in a simulation, since a repeated nonce reveals the plain bytes.
+        let nonce: [u8; NONCE_BYTES] = system_bytes();
         let stream = StreamBE32::from_aead(self.aead.clone(), &nonce.into());
         Encryptor { stream, context: context.to_vec(), nonce, position: 0 }
     }

@@ -2,32 +2,47 @@
 
 use std::{sync::Arc, time::Duration};
 
-use rand::{Rng, RngExt, SeedableRng, rngs::StdRng};
+use rand::{
+    Rng, RngExt, SeedableRng,
+    rand_core::UnwrapErr,
+    rngs::{StdRng, SysRng},
+};
 
 use crate::util::sync::Mutex;
 
 /// A shared, seedable generator (ChaCha, cryptographically strong when the seed is).
 #[derive(Clone, derive_more::Debug)]
 #[debug("Random")]
-pub(crate) struct Random(Arc<Mutex<StdRng>>);
+pub(crate) struct Random {
+    generator: Arc<Mutex<StdRng>>,
+    /// True if a test has chosen the seed.
+    is_repeatable: bool,
+}
+
+/// Returns bytes of the operating system. Two machines that resume from one snapshot repeat every generator of a
+/// process, and only their kernels seed anew.
+pub(crate) fn system_bytes<const N: usize>() -> [u8; N] {
+    let mut out = [0; N];
+    UnwrapErr(SysRng).fill_bytes(&mut out);
+    out
+}
 
 impl Random {
     /// Seeded by the operating system.
     pub(crate) fn from_system() -> Self {
-        Self::from(StdRng::from_rng(&mut rand::rng()))
+        Self {
+            generator: Arc::new(Mutex::new(StdRng::from_seed(system_bytes()))),
+            is_repeatable: false,
+        }
     }
 
     /// The same seed gives the same numbers.
     pub(crate) fn from_seed(seed: u64) -> Self {
-        Self::from(StdRng::seed_from_u64(seed))
-    }
-
-    fn from(rng: StdRng) -> Self {
-        Self(Arc::new(Mutex::new(rng)))
+        Self { generator: Arc::new(Mutex::new(StdRng::seed_from_u64(seed))), is_repeatable: true }
     }
 
     fn with<T>(&self, f: impl FnOnce(&mut StdRng) -> T) -> T {
-        f(&mut self.0.lock())
+        f(&mut self.generator.lock())
     }
 
     /// Returns an independent generator for a component that draws many numbers.
@@ -35,7 +50,12 @@ impl Random {
         self.with(StdRng::from_rng)
     }
 
+    /// Returns bytes for a key, a nonce or an id. Outside tests they are [those of the system](system_bytes).
     pub(crate) fn bytes<const N: usize>(&self) -> [u8; N] {
+        if !self.is_repeatable {
+            return system_bytes();
+        }
+
         let mut out = [0; N];
         self.with(|rng| rng.fill_bytes(&mut out));
         out
@@ -69,6 +89,12 @@ mod tests {
         assert_eq!(a.bytes::<32>(), b.bytes::<32>());
         assert_eq!(a.below(1000), b.below(1000));
         assert_eq!(a.below(0), 0);
+    }
+
+    #[test]
+    fn copy_of_a_process_draws_other_bytes() {
+        let resumed = || Random { is_repeatable: false, ..Random::from_seed(7) };
+        assert_ne!(resumed().bytes::<32>(), resumed().bytes::<32>());
     }
 
     #[test]
