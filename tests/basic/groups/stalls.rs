@@ -75,3 +75,35 @@ async fn leader_that_is_stuck_in_apply_is_replaced_and_catches_up() {
         7
     );
 }
+
+#[mosaik::group_state("tests.slow-count", quorum = 3)]
+#[derive(Clone, Default)]
+struct SlowCount(u32);
+
+#[mosaik::group_state]
+impl SlowCount {
+    pub fn add(&mut self) {
+        // In place of work, so that the result does not depend on the cores.
+        std::thread::sleep(std::time::Duration::from_millis(1));
+        self.0 += 1;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 8)]
+#[ignore = "long"]
+async fn burst_of_short_commands_is_no_stall() {
+    let nodes = nodes::<3>().await;
+    let key = GroupKey::random();
+    let members = nodes.each_ref().map(|node| SlowCount::join(node, key));
+    within(secs(20), "the founding", join_all(members.iter().map(|member| member.when().online())))
+        .await;
+    let leader = || members.iter().find(|member| member.is_leader());
+    eventually(secs(20), "a leader", || leader().is_some()).await;
+    let leader = leader().unwrap();
+
+    let offline = tokio::spawn(leader.when().offline());
+    let outcomes = within(secs(60), "the burst", join_all((0..10_000).map(|_| leader.add()))).await;
+
+    std::assert_matches!(outcomes.into_iter().find_map(Result::err), None);
+    assert!(!offline.is_finished());
+}

@@ -13,6 +13,7 @@ use super::{
     copies::FrozenCopies, reports::report_excess, savepoints::SavepointSchedule, state_hooks,
     tracker::ResultsTracker,
 };
+use crate::groups::replica::machine::progress::count_commands;
 use crate::{
     groups::{
         Access,
@@ -539,11 +540,16 @@ impl ReplicatedState for ReplicaApplier {
 
     fn apply(&mut self, term: Term, payload: &LogPayload) -> Step {
         let started = Instant::now();
-        let step = match &mut self.tracker {
+        let mut apply = || match &mut self.tracker {
             Some(tracker) => {
                 tracker.apply(&mut self.replica, &self.copies, term, payload, &mut self.out)
             }
             None => self.replica.apply(term, payload, &mut self.out),
+        };
+        let step = if payload.commands() > 1 && payload.has_run_of(self.session) {
+            count_commands(&self.core.queue().applied, apply)
+        } else {
+            apply()
         };
 
         let time = started.elapsed();

@@ -14,7 +14,9 @@ use std::{
 
 use tokio::time::{Instant, timeout};
 
-/// The number of checks in a row that must find the same call. Counting these, instead of reading the
+use crate::groups::replica::machine::progress::count_commands;
+
+/// The number of checks in a row that must find the same command. Counting these, instead of reading the
 /// clock, leaves out the time for which the process was stopped.
 const CHECKS: u32 = 4;
 
@@ -25,13 +27,15 @@ pub(super) struct ApplyCounter(Arc<Calls>);
 #[derive(Debug, Default)]
 struct Calls {
     count: AtomicU64,
+    /// The number of finished commands. One call applies a log entry, which may have thousands.
+    commands: Arc<AtomicU64>,
     waits_for_memory: AtomicBool,
 }
 
 impl ApplyCounter {
     pub(super) fn count<T>(&self, apply: impl FnOnce() -> T) -> T {
         self.0.count.fetch_add(1, Relaxed);
-        let output = apply();
+        let output = count_commands(&self.0.commands, apply);
         self.0.count.fetch_add(1, Relaxed);
         output
     }
@@ -69,9 +73,9 @@ impl ApplyCounter {
 pub(super) struct StallDetector {
     counter: ApplyCounter,
     interval: Duration,
-    /// The count at the last check.
-    last_count: u64,
-    /// The number of later checks that found the same call.
+    /// The counts of calls and of commands at the last check.
+    last_counts: (u64, u64),
+    /// The number of later checks that found the same command.
     repeats: u32,
     /// `None` while the whole log is applied, so that an idle group has no timer.
     due: Option<Instant>,
@@ -79,7 +83,7 @@ pub(super) struct StallDetector {
 
 impl StallDetector {
     pub(super) fn new(counter: ApplyCounter, limit: Duration) -> Self {
-        Self { counter, interval: limit / CHECKS, last_count: 0, repeats: 0, due: None }
+        Self { counter, interval: limit / CHECKS, last_counts: (0, 0), repeats: 0, due: None }
     }
 
     pub(super) fn due(&self) -> Option<Instant> {
@@ -90,13 +94,13 @@ impl StallDetector {
         self.counter.0.waits_for_memory.load(Relaxed)
     }
 
-    /// Returns true if one call has lasted for the limit. Schedules the next check while entries are
+    /// Returns true if one command has lasted for the limit. Schedules the next check while entries are
     /// left to apply.
     pub(super) fn check(&mut self, has_unapplied: bool, now: Instant) -> bool {
-        let count = self.counter.0.count.load(Relaxed);
-        let is_same_call = count % 2 == 1 && count == self.last_count;
-        self.last_count = count;
-        self.repeats = if is_same_call { self.repeats.saturating_add(1) } else { 0 };
+        let counts = (self.counter.0.count.load(Relaxed), self.counter.0.commands.load(Relaxed));
+        let is_same_command = counts.0 % 2 == 1 && counts == self.last_counts;
+        self.last_counts = counts;
+        self.repeats = if is_same_command { self.repeats.saturating_add(1) } else { 0 };
 
         self.due = has_unapplied.then_some(now + self.interval);
         self.repeats >= CHECKS

@@ -100,6 +100,9 @@ pub(crate) struct Queue {
     panics: Mutex<PanicThrottle>,
     /// The last time at which the group has completed a call.
     progressed_at: Mutex<Option<Instant>>,
+    /// The commands that were applied since then, of a log entry with calls of this node. Those complete only
+    /// with the whole entry.
+    pub(crate) applied: std::sync::Arc<std::sync::atomic::AtomicU64>,
     link: Mutex<LinkEstimate>,
 }
 
@@ -117,6 +120,7 @@ impl Queue {
             is_busy: AtomicBool::new(false),
             panics: Mutex::default(),
             progressed_at: Mutex::default(),
+            applied: Default::default(),
             link: Mutex::new(LinkEstimate::new()),
         }
     }
@@ -357,6 +361,7 @@ impl Queue {
         let changed = change(&mut calls, &mut notifications);
         if calls.lowest() > lowest {
             *self.progressed_at.lock() = Some(Instant::now());
+            self.applied.store(0, Ordering::Relaxed);
         }
 
         let has_work = calls.has_work();
@@ -374,10 +379,14 @@ impl Queue {
         changed
     }
 
-    /// Returns `deadline`, or else `limit` after the last completed call: a call that only waits behind
+    /// Returns `deadline`, or else `limit` after the last progress: a call that only waits behind
     /// earlier ones does not time out.
     pub(crate) fn extend_deadline(&self, deadline: Instant, limit: Duration) -> Instant {
-        self.progressed_at.lock().map_or(deadline, |at| deadline.max(at + limit))
+        let mut progressed_at = self.progressed_at.lock();
+        if self.applied.swap(0, Ordering::Relaxed) > 0 {
+            *progressed_at = Some(Instant::now());
+        }
+        progressed_at.map_or(deadline, |at| deadline.max(at + limit))
     }
 
     /// Returns the earliest deadline of a call; waits while there is none.

@@ -173,6 +173,7 @@ impl ApplyContext {
             self.before = Cursor(self.log.term(), before);
             self.index = before.next();
             self.draws = DrawCounter::default();
+            super::progress::on_command_finished();
         }
     }
 

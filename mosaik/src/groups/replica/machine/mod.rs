@@ -7,6 +7,7 @@ mod host;
 mod migration;
 mod noop;
 pub(crate) mod outbox;
+pub(crate) mod progress;
 mod recorder;
 mod rng;
 mod round_trip;

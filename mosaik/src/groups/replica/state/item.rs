@@ -176,6 +176,11 @@ impl LogPayload {
             .nth(position)
     }
 
+    pub(crate) fn has_run_of(&self, session: SessionId) -> bool {
+        let Some(DecodedPayload::Commands(mut runs)) = self.content() else { return false };
+        runs.any(|run| run.session == session)
+    }
+
     /// Returns whether the leader has checked its first run; `None` if it has no run.
     pub(crate) fn is_checked(&self) -> Option<bool> {
         let DecodedPayload::Commands(mut runs) = self.content()? else { return None };
