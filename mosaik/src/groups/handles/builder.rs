@@ -485,8 +485,8 @@ impl<M> GroupBuilder<'_, M> {
     }
 
     /// Sets the number of commands after which a snapshot is taken and the log before it is
-    /// dropped. A snapshot is taken earlier if the log reaches 64 MiB, or this number of entries of
-    /// any kind. At least 1; default 20,000.
+    /// dropped. A snapshot is taken earlier if the log reaches [4 to 64 MiB](crate::guide::groups#catching-up),
+    /// or this number of entries of any kind. At least 1; default 20,000.
     ///
     /// Without this setting, or with an outbox, a snapshot also waits until the log has half the size of
     /// the previous one.

@@ -33,7 +33,7 @@ async fn late_reader_loads_the_state_and_frees_its_snapshot() {
     let nodes = nodes(2).await;
     let writer = Blobs::new(&nodes[0], "blobs");
     fill(&writer).await;
-    assert_eq!(snapshot(&writer).1, 0);
+    assert!(snapshot(&writer).1 < 100, "the log has a part of the state");
 
     let reader = Blobs::reader(&nodes[1], "blobs");
     within(20, reader.when().online()).await;

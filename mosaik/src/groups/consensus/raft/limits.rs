@@ -145,6 +145,23 @@ impl Default for RaftLimits {
     }
 }
 
+/// The bytes of log that a group in memory may always hold. For a small state, a snapshot per so many costs little.
+const LEAST_LOG_BYTES: usize = 4 << 20;
+
+impl RaftLimits {
+    /// Returns the limits for a log in memory, which follow the state: up to four times its size since the last
+    /// snapshot, and half as much from before. Fixed ones would multiply by the groups of a node.
+    pub(super) fn in_memory(self, state_bytes: usize) -> Self {
+        let most = state_bytes.saturating_mul(4).max(LEAST_LOG_BYTES);
+        Self {
+            snapshot_bytes: self.snapshot_bytes.min(most),
+            keep_bytes: self.keep_bytes.min(most / 2),
+            lag_bytes: self.lag_bytes.min(most),
+            ..self
+        }
+    }
+}
+
 /// Translates the timing and the limits into openraft's configuration.
 pub(super) fn config(timing: &Timing, limits: &RaftLimits) -> Config {
     let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX).max(1);

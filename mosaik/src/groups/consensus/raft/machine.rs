@@ -332,10 +332,11 @@ impl Machine {
         }
 
         let spacing = self.replicated.as_ref().map_or(0, |state| state.snapshot_spacing());
+        let limits = self.log.limits(self.limits, self.current.len());
         let limits = RaftLimits {
-            snapshot_every: self.limits.snapshot_every.max(spacing),
-            snapshot_bytes: self.limits.snapshot_bytes.max(spacing as usize * 1024),
-            ..self.limits
+            snapshot_every: limits.snapshot_every.max(spacing),
+            snapshot_bytes: limits.snapshot_bytes.max(spacing as usize * 1024),
+            ..limits
         };
 
         let entry_bytes = if self.log.is_on_disk() { ENTRY_COST } else { ENTRY_BYTES };

@@ -54,6 +54,15 @@ impl PurgePlan {
 }
 
 impl RaftLog {
+    /// Returns the limits of this log after a snapshot of `length` bytes. One on disk leaves its entries in files.
+    pub(in crate::groups::consensus::raft) fn limits(
+        &self,
+        limits: RaftLimits,
+        length: usize,
+    ) -> RaftLimits {
+        if self.is_on_disk() { limits } else { limits.in_memory(length) }
+    }
+
     /// Returns the last index to purge so that the remaining entries up to and including `end` take
     /// at most `keep_bytes`, or `None` if they already do.
     pub(in crate::groups::consensus::raft) fn surplus(
@@ -84,7 +93,9 @@ impl RaftLog {
         is_replaced: bool,
         is_for_newcomer: bool,
     ) -> Option<PurgePlan> {
-        let upto = self.surplus(last, limits.keep_bytes).max(last.checked_sub(limits.keep_entries));
+        let at_rest = self.limits(*limits, length);
+        let upto =
+            self.surplus(last, at_rest.keep_bytes).max(last.checked_sub(limits.keep_entries));
         let upto = upto.or(is_for_newcomer.then_some(0));
         let mut inner = self.inner.lock();
         let files_end = inner.last_in_file(last, |_| true).map(|index| index + 1);
@@ -97,9 +108,9 @@ impl RaftLog {
         };
 
         let previous = std::mem::replace(&mut inner.purge_target, target);
-        let [for_silent, for_responsive] =
-            [0, length].map(|extra| inner.first_within(previous, extra, limits));
-        let for_silent = if is_replaced { target } else { for_silent };
+        let for_responsive = inner.first_within(previous, length, limits);
+        let for_silent =
+            if is_replaced { target } else { inner.first_within(previous, 0, &at_rest) };
 
         let [target, for_silent, for_responsive] =
             [target, for_silent, for_responsive].map(|first| first.max(damage_end));

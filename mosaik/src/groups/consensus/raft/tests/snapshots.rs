@@ -53,6 +53,16 @@ async fn log_bytes_trigger_a_snapshot() {
     cluster.until("the log is short", |cluster| cluster.nodes[&1].log_bytes() < 13_000).await;
 }
 
+#[tokio::test(start_paused = true)]
+async fn log_in_memory_follows_the_size_of_the_state() {
+    let cluster = Cluster::founded(1, RaftLimits::default()).await;
+    let run = adding(&[1; 4000]);
+    for _ in 0..(12 << 20) / run.0.len() {
+        cluster.commit(&run).await;
+    }
+    cluster.until("the log is short", |cluster| cluster.nodes[&1].log_bytes() < 7 << 20).await;
+}
+
 /// A group without commands, one of whose members comes and goes for ever.
 #[tokio::test(start_paused = true)]
 async fn entries_without_commands_trigger_a_snapshot() {
