@@ -109,8 +109,43 @@ async fn small_reads_do_not_wait_for_a_large_result(nodes: [Network; 4]) {
     assert_eq!(found, [false, true, false]);
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn query_behind_a_slow_one_of_its_request_is_retried_alone() {
+    static GATE: std::sync::OnceLock<()> = std::sync::OnceLock::new();
+
+    #[mosaik::group_state("tests.reads.gate", quorum = 1)]
+    #[derive(Clone, Default)]
+    struct Gate;
+
+    #[mosaik::group_state]
+    impl Gate {
+        pub fn pass(&self, waits: bool) {
+            if waits {
+                GATE.wait();
+            }
+        }
+    }
+
+    let nodes = mosaik_tests::nodes::<2>().await;
+    let _member = Gate::join(&nodes[0], key());
+    let client = mosaik::groups::WithTimeout::with_timeout(
+        &Gate::client(&nodes[1], key()),
+        Duration::from_secs(30),
+    );
+    client.pass(false).await.unwrap();
+
+    // The first goes alone, and the others share a request.
+    let last = async {
+        let result = client.pass(false).await;
+        GATE.set(()).unwrap();
+        result
+    };
+    let (first, slow, last) = tokio::join!(client.pass(false), client.pass(true), last);
+    assert!(first.is_ok() && slow.is_ok() && last.is_ok(), "{slow:?} {last:?}");
+}
+
 #[test]
-fn queries_of_a_request_that_timed_out_are_retried_alone() {
+fn silent_member_gets_no_request_for_each_query() {
     mosaik::testing::simulate(1, async |simulation| {
         let nodes = simulation.nodes(4).await;
         let _members = journals(&nodes).await;
@@ -124,7 +159,7 @@ fn queries_of_a_request_that_timed_out_are_retried_alone() {
         });
         assert!(results.iter().all(Result::is_ok));
         let sent = simulation.traffic(&nodes[3]).messages - before;
-        assert!(sent > 300, "{sent} messages, for a greeting and a request of each query");
+        assert!(sent < 200, "{sent} messages");
     });
 }
 

@@ -7,6 +7,7 @@ use mosaik::{
     Network,
     collections::{self, ConnectStruct},
     groups::{CommandError, QueryError, WithTimeout},
+    testing::{Faults, simulate},
 };
 use mosaik_tests::secs;
 use tokio::{
@@ -48,7 +49,6 @@ async fn members(nodes: &[Network]) -> [ListHandle; 3] {
 }
 
 fn separate_members(nodes: &[Network]) {
-    use mosaik::testing::Faults;
     for (from, to) in [(0, 1), (1, 0), (0, 2), (2, 0), (1, 2), (2, 1)] {
         nodes.cut(from, to);
     }
@@ -56,7 +56,7 @@ fn separate_members(nodes: &[Network]) {
 
 async fn heal_later(nodes: &[Network]) {
     sleep(OUTAGE).await;
-    mosaik::testing::Faults::heal(nodes);
+    nodes.heal();
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
@@ -157,4 +157,43 @@ async fn collections_and_transactions_wait_out_an_outage(nodes: [Network; 4]) {
     let mut items = Vec::from_iter(bank.log().iter().filter(|item| *item != 9));
     items.sort_unstable();
     assert_eq!((items, bank.accounts().get(&0)), (vec![1, 2, 3], Some(6)));
+}
+
+#[test]
+fn waiting_queries_share_one_search() {
+    simulate(1, async |simulation| {
+        let mut nodes = simulation.nodes_with_disks(4).await;
+        let mut members = members(&nodes).await;
+        let list = nodes[3].client::<List>().with_timeout(LONG);
+        list.push(1).await.unwrap();
+        list.items().await.unwrap();
+
+        (0..2).for_each(|at| nodes.crash(at));
+        let before = simulation.traffic(&nodes[3]).messages;
+        let waiting = Vec::from_iter((0..1000).map(|_| {
+            let list = list.clone();
+            tokio::spawn(async move { list.items().await })
+        }));
+        sleep(secs(10)).await;
+        let sent = simulation.traffic(&nodes[3]).messages - before;
+        assert!(sent < 550, "{sent} messages");
+
+        for at in 0..2 {
+            nodes.restart(at).await;
+            members[at] = nodes[at].join::<List>();
+        }
+        for query in waiting {
+            assert_eq!(query.await.unwrap().unwrap(), [1]);
+        }
+    });
+}
+
+#[mosaik::network_test(sim)]
+async fn query_that_is_no_longer_polled_holds_no_other_back(nodes: [Network; 4]) {
+    let _members = members(&nodes).await;
+    let list = nodes[3].client::<List>();
+
+    let mut parked = std::pin::pin!(list.items().into_future());
+    assert!(futures::poll!(&mut parked).is_pending());
+    assert!(list.items().await.unwrap().is_empty());
 }

@@ -20,6 +20,7 @@ use super::{
         CALLS, CLIENT_PROOF, ClientGreeting, ClientRequest, ClientResponse, GREETING, MEMBER_PROOF,
         MemberGreeting, ServingStatus, function_id,
     },
+    shared_attempt::SharedAttempt,
 };
 use crate::{
     functions::{CallError, Functions, HandlerPool, PeerCaller},
@@ -175,6 +176,10 @@ pub(crate) struct ClientConnection {
     state: Mutex<ClientConnectionState>,
     pub(crate) health: ClientHealth,
     pub(super) reads: ReadGatherer,
+    /// The searches for a member that answers reads. One that succeeds sets the source.
+    searches: SharedAttempt<Result<(), ClientError>>,
+    /// The greetings of a member whose reads take long, and whether it could still answer.
+    probes: SharedAttempt<(PeerId, bool)>,
 }
 
 #[derive(Default)]
@@ -210,6 +215,8 @@ impl ClientConnection {
             state: Mutex::default(),
             health,
             reads: ReadGatherer::new(),
+            searches: SharedAttempt::new(),
+            probes: SharedAttempt::new(),
         }
     }
 
@@ -353,9 +360,30 @@ impl ClientConnection {
         self.search(skipped, |member| member.status.can_read).await
     }
 
+    /// Searches for a source together with all other reads. `seen` counts the searches that are no news.
+    async fn search_source(
+        self: &Arc<Self>,
+        seen: &mut u64,
+    ) -> Result<Arc<MemberContact>, ClientError> {
+        loop {
+            let connection = self.clone();
+            let search = async move {
+                let source = connection.search_readable(Vec::new()).await?;
+                connection.state.lock().source = Some(Arc::new(source));
+                Ok(())
+            };
+            self.searches.next(seen, self.core.tasks(), search).await?;
+
+            // Another read may have seen it fail already.
+            if let Some(source) = &self.state.lock().source {
+                return Ok(source.clone());
+            }
+        }
+    }
+
     /// Calls a function that the members serve, at any that can answer. See [`Self::read`].
     pub(crate) async fn call<Req: Sent + Clone, Res: Sent>(
-        &self,
+        self: &Arc<Self>,
         caller: &PeerCaller<Req, Res, ()>,
         request: &Req,
         limit: Duration,
@@ -370,7 +398,7 @@ impl ClientConnection {
     /// Like [`Self::read`], for a read that may take all of `limit`, to which the caller bounds it. It
     /// goes to a second member only if the first seems to have failed, whose response still counts.
     pub(crate) async fn read_within<T, Fut>(
-        &self,
+        self: &Arc<Self>,
         limit: Duration,
         attempt: impl Fn(Arc<MemberContact>, Duration) -> Fut,
     ) -> Result<T, ReadError>
@@ -396,12 +424,32 @@ impl ClientConnection {
         }
     }
 
+    /// Greets a member together with all other reads. Returns false if it is offline, or silent for `patience`.
+    pub(super) async fn can_read(self: &Arc<Self>, member: PeerId, patience: Duration) -> bool {
+        let mut seen = self.probes.finished();
+        loop {
+            let connection = self.clone();
+            let probe = async move {
+                let greeted = timeout(patience, connection.greet(member)).await;
+                (member, matches!(greeted, Ok(Ok(contact)) if contact.status.can_read))
+            };
+            let (probed, can_read) = self.probes.next(&mut seen, self.core.tasks(), probe).await;
+            if probed == member {
+                return can_read;
+            }
+        }
+    }
+
     /// Greets the member of a read until it is offline, or silent for `patience`. Then it is no longer the source.
-    async fn wait_for_failure(&self, source: &Mutex<Option<PeerId>>, patience: Duration) {
+    async fn wait_for_failure(
+        self: &Arc<Self>,
+        source: &Mutex<Option<PeerId>>,
+        patience: Duration,
+    ) {
         loop {
             let member = *source.lock();
             if let Some(member) = member
-                && !matches!(timeout(patience, self.greet(member)).await, Ok(Ok(contact)) if contact.status.can_read)
+                && !self.can_read(member, patience).await
             {
                 self.state.lock().source.take_if(|known| known.peer == member);
                 return;
@@ -413,7 +461,7 @@ impl ClientConnection {
     /// Runs `attempt` at one member after the other, until one answers. Its first run has the time
     /// `limit`, which doubles whenever it does not suffice. The caller bounds the whole.
     async fn read<T, Fut>(
-        &self,
+        self: &Arc<Self>,
         limit: Duration,
         attempt: impl Fn(Arc<MemberContact>, Duration) -> Fut,
     ) -> Result<T, ReadError>
@@ -429,6 +477,7 @@ impl ClientConnection {
         let mut reason = None;
         // The members that have lacked the function once, as one that stops or starts does.
         let mut suspects = BTreeSet::new();
+        let mut searches = self.searches.finished();
 
         loop {
             let known =
@@ -436,6 +485,7 @@ impl ClientConnection {
             let is_fresh = known.is_none();
             let source = match known {
                 Some(source) => Ok(source),
+                None if unable.is_empty() => Box::pin(self.search_source(&mut searches)).await,
                 None => Box::pin(self.search_readable(unable.clone())).await.map(Arc::new),
             };
 
@@ -448,6 +498,7 @@ impl ClientConnection {
                         () = self.members.lost(source.peer) => Err(ClientError::NoMembers),
                     };
 
+                    searches = self.searches.finished();
                     if started.elapsed() >= limits.peek() {
                         limits.pause();
                     }

@@ -112,11 +112,17 @@ pub(super) async fn read(
         return result;
     }
 
-    // Another read of the request may be the slow one.
+    // Another read of the request may be the slow one. If the member is, more requests would not help.
+    let retry = async {
+        if !Box::pin(connection.can_read(target.member, target.limit / 4)).await {
+            return Err(ClientError::Unreachable("the member is offline or silent".into()));
+        }
+        alone().await
+    };
     tokio::select! {
         biased;
         Ok(result) = &mut response, if !response.is_terminated() => result,
-        result = alone() => result,
+        result = retry => result,
     }
 }
 

@@ -8,6 +8,7 @@
 //! | `protocol.rs` | the messages |
 //! | `server.rs` | a member's side |
 //! | `connection.rs` | a client's side: finds the leader, or a member to read from |
+//! | `shared_attempt.rs` | one search or probe for all reads that wait |
 //! | `format.rs` | the way between a client's types and the agreed ones |
 //! | `sender.rs` | sends a client's calls, as `commands/proposer.rs` does for a member |
 //! | `read.rs` | encodes a client's reads, and converts their types |
@@ -35,6 +36,7 @@ mod relay;
 mod route;
 mod sender;
 mod server;
+mod shared_attempt;
 
 pub use self::history::GroupHistory;
 pub(crate) use self::{
