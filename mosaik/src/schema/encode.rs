@@ -12,7 +12,10 @@ use postcard::ser_flavors::Flavor;
 use serde::{Serialize, Serializer, ser};
 
 pub(crate) use self::pieces::{encode_in_pieces, hash_for_digest};
-use super::codec::EncodeError;
+use super::{
+    codec::{EncodeError, explained},
+    decode::MAX_DEPTH,
+};
 
 /// Appending to a buffer cannot fail, so only the value can.
 pub(super) type PostcardError = postcard::SerializerError<Infallible, Infallible>;
@@ -105,20 +108,49 @@ fn is_unordered(name: &str) -> bool {
 }
 
 fn put<T: Serialize + ?Sized>(out: &mut BytesMut, format: EncodingForm, value: &T) -> Encoded<()> {
-    value.serialize(ValueEncoder { out, format, name: type_name::<T> })
+    put_within(MAX_DEPTH, out, format, value)
+}
+
+fn put_within<T: Serialize + ?Sized>(
+    levels_left: u8,
+    out: &mut BytesMut,
+    format: EncodingForm,
+    value: &T,
+) -> Encoded<()> {
+    value.serialize(ValueEncoder { out, format, levels_left, name: type_name::<T> })
+}
+
+/// Returns the levels that are left inside an option, a sequence, a map, a tuple, a struct or an enum. The
+/// decoder counts the same ones.
+#[inline]
+fn inside(levels_left: u8) -> Encoded<u8> {
+    levels_left.checked_sub(1).ok_or_else(too_deep)
+}
+
+#[cold]
+fn too_deep() -> PostcardError {
+    explained(format!(
+        "the value is nested deeper than {MAX_DEPTH} levels; hold a long chain in a list"
+    ))
 }
 
 /// Writes one value.
 struct ValueEncoder<'a> {
     out: &'a mut BytesMut,
     format: EncodingForm,
+    levels_left: u8,
     /// Returns the name of the value's type.
     name: fn() -> &'static str,
 }
 
 impl<'a> ValueEncoder<'a> {
     fn put<T: Serialize + ?Sized>(&mut self, value: &T) -> Encoded<()> {
-        put(self.out, self.format, value)
+        put_within(self.levels_left, self.out, self.format, value)
+    }
+
+    /// Writes the only part of an option, a newtype or a variant.
+    fn put_inside<T: Serialize + ?Sized>(self, value: &T) -> Encoded<()> {
+        put_within(inside(self.levels_left)?, self.out, self.format, value)
     }
 
     #[inline]
@@ -134,19 +166,20 @@ impl<'a> ValueEncoder<'a> {
         }
 
         let is_sorted = self.format.sorts(self.name, is_map);
-        Ok(CompoundEncoder { starts: is_sorted.then(Vec::new), ..self.compound() })
+        Ok(CompoundEncoder { starts: is_sorted.then(Vec::new), ..self.compound()? })
     }
 
     /// Begins a compound value whose parts stay in order.
     #[inline]
-    fn compound(self) -> CompoundEncoder<'a> {
+    fn compound(self) -> Encoded<CompoundEncoder<'a>> {
+        let levels_left = inside(self.levels_left)?;
         let Self { out, format, .. } = self;
         let mut count_at = None;
         if format == EncodingForm::Digest {
             count_at = Some(out.len());
             out.put_u64_le(0);
         }
-        CompoundEncoder { out, format, count: 0, count_at, starts: None }
+        Ok(CompoundEncoder { out, format, levels_left, count: 0, count_at, starts: None })
     }
 }
 
@@ -218,9 +251,9 @@ impl<'a> Serializer for ValueEncoder<'a> {
         self.serialize_u8(0)
     }
 
-    fn serialize_some<T: Serialize + ?Sized>(mut self, value: &T) -> Encoded<()> {
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Encoded<()> {
         self.out.extend_from_slice(&[1]);
-        self.put(value)
+        self.put_inside(value)
     }
 
     #[inline]
@@ -235,15 +268,15 @@ impl<'a> Serializer for ValueEncoder<'a> {
 
     #[inline]
     fn serialize_unit_variant(self, _: &'static str, index: u32, _: &'static str) -> Encoded<()> {
-        self.serialize_u32(index)
+        self.put_inside(&index)
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(
-        mut self,
+        self,
         _: &'static str,
         value: &T,
     ) -> Encoded<()> {
-        self.put(value)
+        self.put_inside(value)
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
@@ -254,7 +287,7 @@ impl<'a> Serializer for ValueEncoder<'a> {
         value: &T,
     ) -> Encoded<()> {
         self.put(&index)?;
-        self.put(value)
+        self.put_inside(value)
     }
 
     #[inline]
@@ -284,12 +317,12 @@ impl<'a> Serializer for ValueEncoder<'a> {
 
     #[inline]
     fn serialize_tuple(self, _: usize) -> Encoded<CompoundEncoder<'a>> {
-        Ok(self.compound())
+        self.compound()
     }
 
     #[inline]
     fn serialize_tuple_struct(self, _: &'static str, _: usize) -> Encoded<CompoundEncoder<'a>> {
-        Ok(self.compound())
+        self.compound()
     }
 
     #[inline]
@@ -301,7 +334,7 @@ impl<'a> Serializer for ValueEncoder<'a> {
         _: usize,
     ) -> Encoded<CompoundEncoder<'a>> {
         self.put(&index)?;
-        Ok(self.compound())
+        self.compound()
     }
 
     #[inline]
@@ -311,7 +344,7 @@ impl<'a> Serializer for ValueEncoder<'a> {
 
     #[inline]
     fn serialize_struct(self, _: &'static str, _: usize) -> Encoded<CompoundEncoder<'a>> {
-        Ok(self.compound())
+        self.compound()
     }
 
     #[inline]
@@ -323,7 +356,7 @@ impl<'a> Serializer for ValueEncoder<'a> {
         _: usize,
     ) -> Encoded<CompoundEncoder<'a>> {
         self.put(&index)?;
-        Ok(self.compound())
+        self.compound()
     }
 
     #[inline]
@@ -336,6 +369,8 @@ impl<'a> Serializer for ValueEncoder<'a> {
 struct CompoundEncoder<'a> {
     out: &'a mut BytesMut,
     format: EncodingForm,
+    /// The levels that are left for its parts.
+    levels_left: u8,
     count: u64,
     /// The offset of the eight bytes that are reserved for `count`, if it is written.
     count_at: Option<usize>,
@@ -349,7 +384,7 @@ impl CompoundEncoder<'_> {
         if let Some(starts) = &mut self.starts {
             starts.push(self.out.len());
         }
-        put(self.out, self.format, value)
+        put_within(self.levels_left, self.out, self.format, value)
     }
 
     /// Writes `len` parts of one byte each. The compiler turns this loop into a copy.
@@ -433,7 +468,7 @@ impl ser::SerializeMap for CompoundEncoder<'_> {
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Encoded<()> {
-        put(self.out, self.format, value)
+        put_within(self.levels_left, self.out, self.format, value)
     }
 
     fn end(self) -> Encoded<()> {

@@ -38,7 +38,9 @@ impl<T> DerefMut for Encoded<T> {
 
 impl<T: Datum> Serialize for Encoded<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.serialize_bytes(&self.0.encode().map_err(ser::Error::custom)?)
+        // Each begins an encoding of its own, so a chain of them would not meet the encoder's limit.
+        let encoded = one_level_deeper(|| self.0.encode()).map_err(ser::Error::custom)?;
+        serializer.serialize_bytes(&encoded.map_err(ser::Error::custom)?)
     }
 }
 

@@ -7,7 +7,8 @@ use bytes::BufMut;
 use serde::{Serialize, Serializer, ser};
 
 use super::{
-    Encoded, EncodingForm, PostcardError, ValueEncoder, encode_for_digest, put, sorter::PartSorter,
+    Encoded, EncodingForm, MAX_DEPTH, PostcardError, ValueEncoder, encode_for_digest, inside, put,
+    sorter::PartSorter,
 };
 use crate::{
     schema::{EncodeError, varint},
@@ -40,11 +41,13 @@ struct PieceWriter<'a> {
     out: &'a mut dyn StateWriter,
     format: EncodingForm,
     sorter: PartSorter,
+    /// The levels that are left for the value that is written.
+    levels_left: u8,
 }
 
 impl<'a> PieceWriter<'a> {
     fn new(out: &'a mut dyn StateWriter, format: EncodingForm) -> Self {
-        Self { out, format, sorter: PartSorter::default() }
+        Self { out, format, sorter: PartSorter::default(), levels_left: MAX_DEPTH }
     }
 
     /// A map that must be sorted is serialized once for each pass of the sorter. Its parts never come here,
@@ -59,6 +62,14 @@ impl<'a> PieceWriter<'a> {
         }
         Err(ser::Error::custom("the value changes between passes"))
     }
+
+    /// Writes a part of the present value.
+    fn put_inside<T: Serialize + ?Sized>(&mut self, value: &T) -> Encoded<()> {
+        self.levels_left = inside(self.levels_left)?;
+        self.put(value)?;
+        self.levels_left += 1;
+        Ok(())
+    }
 }
 
 /// Writes one value.
@@ -71,7 +82,12 @@ struct PieceEncoder<'a, 'w> {
 impl<'a, 'w> PieceEncoder<'a, 'w> {
     /// Returns the encoder for a value that is written as one piece.
     fn whole(self) -> ValueEncoder<'a> {
-        ValueEncoder { out: self.writer.out.buffer(), format: self.writer.format, name: self.name }
+        ValueEncoder {
+            out: self.writer.out.buffer(),
+            format: self.writer.format,
+            levels_left: self.writer.levels_left,
+            name: self.name,
+        }
     }
 
     fn variant(self, index: u32) -> Encoded<Self> {
@@ -140,7 +156,7 @@ impl<'a, 'w> Serializer for PieceEncoder<'a, 'w> {
 
     fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Encoded<()> {
         self.writer.out.buffer().put_u8(1);
-        self.writer.put(value)
+        self.writer.put_inside(value)
     }
 
     fn serialize_newtype_struct<T: Serialize + ?Sized>(
@@ -148,7 +164,7 @@ impl<'a, 'w> Serializer for PieceEncoder<'a, 'w> {
         _: &'static str,
         value: &T,
     ) -> Encoded<()> {
-        self.writer.put(value)
+        self.writer.put_inside(value)
     }
 
     fn serialize_newtype_variant<T: Serialize + ?Sized>(
@@ -158,7 +174,7 @@ impl<'a, 'w> Serializer for PieceEncoder<'a, 'w> {
         _: &'static str,
         value: &T,
     ) -> Encoded<()> {
-        self.variant(index)?.writer.put(value)
+        self.variant(index)?.writer.put_inside(value)
     }
 
     fn serialize_seq(self, len: Option<usize>) -> Encoded<PieceCompound<'a, 'w>> {
@@ -231,7 +247,7 @@ impl PieceCompound<'_, '_> {
     fn part<T: Serialize + ?Sized>(&mut self, value: &T) -> Encoded<()> {
         self.count += 1;
         if !self.is_sorted {
-            return self.writer.put(value);
+            return self.writer.put_inside(value);
         }
         self.writer.sorter.add_key(self.count - 1, &|out| put(out, EncodingForm::Digest, value))
     }
@@ -281,7 +297,7 @@ impl ser::SerializeMap for PieceCompound<'_, '_> {
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Encoded<()> {
         if !self.is_sorted {
-            return self.writer.put(value);
+            return self.writer.put_inside(value);
         }
         self.writer.sorter.add_value(&|out| put(out, EncodingForm::Digest, value))
     }

@@ -339,3 +339,35 @@ fn digest_format_delimits_parts() {
     );
     assert_ne!(encode_for_digest(&Some(0_u8)).unwrap(), encode_for_digest(&None::<u8>).unwrap());
 }
+
+#[test]
+fn encoder_refuses_the_depths_that_the_decoder_does() {
+    let mut refused = Vec::new();
+    let mut shape = Shape::Unit;
+    let mut bytes = vec![0];
+    for links in 1..100 {
+        shape = Shape::Named { text: String::new(), more: Some(Box::new(shape)) };
+        bytes.splice(..0, [3, 0, 1]);
+
+        let is_read = schema::decode::<Shape>(&bytes).is_ok();
+        assert_eq!(schema::encode(&shape).ok(), is_read.then(|| bytes.clone().into()), "{links}");
+        refused.extend((!is_read).then_some(links));
+    }
+    assert_eq!(refused.first(), Some(&64));
+}
+
+#[test]
+fn endless_value_overflows_no_stack() {
+    struct Endless;
+
+    impl Serialize for Endless {
+        fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+            serializer.serialize_some(&[Self])
+        }
+    }
+
+    let errors = [schema::encode(&Endless).unwrap_err(), hash_for_digest(&Endless).unwrap_err()];
+    for error in errors {
+        assert!(error.to_string().contains("nested deeper than 128 levels"), "{error}");
+    }
+}
