@@ -11,3 +11,4 @@ mod losses;
 mod panics;
 mod preferences;
 mod snippets;
+mod turns;

@@ -33,6 +33,10 @@ use crate::{
     util::sync::Mutex,
 };
 
+/// The most items of one producer that the application gets while another's wait. A chunk of the transport may
+/// hold tens of thousands.
+const ITEMS_PER_TURN: u32 = 256;
+
 /// The queue of one producer's sources, called a lane in this module. The data of an earlier
 /// subscription are read before those of its successor.
 #[derive(Debug)]
@@ -47,6 +51,8 @@ struct SourceQueue {
     waker: Waker,
     /// True if data were read since this lane became the current one.
     has_read: bool,
+    /// The items that are left of its turn.
+    items_left: u32,
 }
 
 #[derive(Debug)]
@@ -313,6 +319,10 @@ impl Reader {
                 }
                 continue;
             };
+            if lane.items_left == 0 {
+                self.end_turn();
+                continue;
+            }
             let Some(source) = lane.sources.front_mut() else {
                 self.park_current();
                 continue;
@@ -333,6 +343,7 @@ impl Reader {
                         Ok(item) => {
                             let redelivered = source.count(bytes);
                             total.count(1, bytes);
+                            lane.items_left -= 1;
                             return Poll::Ready(Some(wrap(item, source, redelivered)));
                         }
                         Err(error) => {
@@ -359,6 +370,18 @@ impl Reader {
                 self.meter.count_end(&end);
                 lane.end_source(end, &self.events);
             }
+        }
+    }
+
+    /// Queues the current lane behind the others that are ready. Without those, its next turn begins.
+    fn end_turn(&mut self) {
+        let Some(mut lane) = self.current.take() else { return };
+        if self.signal.has_ready() {
+            lane.waker.wake_by_ref();
+            self.lanes.insert(lane.number, lane);
+        } else {
+            lane.items_left = ITEMS_PER_TURN;
+            self.current = Some(lane);
         }
     }
 
@@ -411,6 +434,7 @@ impl SourceQueue {
             wakes,
             waker,
             has_read: false,
+            items_left: ITEMS_PER_TURN,
         }
     }
 
@@ -456,6 +480,7 @@ impl SourceQueue {
     fn woken(mut self) -> Self {
         self.wakes.queued.store(false, Ordering::Release);
         self.has_read = false;
+        self.items_left = ITEMS_PER_TURN;
         self
     }
 }
