@@ -36,6 +36,8 @@ pub(super) struct Volume {
     synced_entries: BTreeMap<PathBuf, DirectoryEntry>,
     unsynced_changes: Vec<EntryChange>,
     files: BTreeMap<Inode, CachedFile>,
+    /// The files that `entries` no longer names.
+    unlinked: BTreeSet<Inode>,
     last_inode: Inode,
     pub(super) free_bytes: Option<u64>,
 }
@@ -182,6 +184,9 @@ impl Volume {
             }
         }
         self.synced_entries = self.entries.clone();
+
+        let named = inodes(self.entries.values());
+        self.unlinked = self.files.keys().filter(|inode| !named.contains(inode)).copied().collect();
         self.free_unlinked();
     }
 
@@ -222,18 +227,37 @@ impl Volume {
     }
 
     fn change_entries(&mut self, change: EntryChange) {
+        let before = inodes(change.iter().filter_map(|(path, _)| self.entries.get(path)));
+        let after = inodes(change.iter().filter_map(|(_, entry)| entry.as_ref()));
+        self.unlinked.extend(before.difference(&after));
+
         apply(&mut self.entries, change.clone());
         self.unsynced_changes.push(change);
     }
 
     /// Drops the files that no entry names, even after a power cut, and that are not open.
     fn free_unlinked(&mut self) {
-        let unsynced = self.unsynced_changes.iter().flatten().filter_map(|(_, entry)| *entry);
-        let entries: Vec<_> = self.synced_entries.values().copied().chain(unsynced).collect();
-        self.files.retain(|inode, file| {
-            entries.contains(&DirectoryEntry::File(*inode)) || Arc::strong_count(&file.handles) > 1
-        });
+        let is_closed = |inode: &&Inode| Arc::strong_count(&self.files[*inode].handles) == 1;
+        let closed = BTreeSet::from_iter(self.unlinked.iter().filter(is_closed).copied());
+        if closed.is_empty() {
+            return;
+        }
+
+        let unsynced =
+            self.unsynced_changes.iter().flatten().filter_map(|(_, entry)| entry.as_ref());
+        for inode in closed.difference(&inodes(self.synced_entries.values().chain(unsynced))) {
+            self.unlinked.remove(inode);
+            self.files.remove(inode);
+        }
     }
+}
+
+fn inodes<'a>(entries: impl Iterator<Item = &'a DirectoryEntry>) -> BTreeSet<Inode> {
+    let inode = |entry: &DirectoryEntry| match entry {
+        DirectoryEntry::File(inode) => Some(*inode),
+        DirectoryEntry::Directory => None,
+    };
+    entries.filter_map(inode).collect()
 }
 
 fn apply(entries: &mut BTreeMap<PathBuf, DirectoryEntry>, change: EntryChange) {
