@@ -48,7 +48,8 @@ pub(super) type KeyHasher<In> = Arc<dyn Fn(&In) -> u64 + Send + Sync>;
 /// # Broken handlers
 /// A handler that panics or times out with several items, and responds to none, is only probed with
 /// one item at a time. The pauses double: beside a working handler up to five minutes, otherwise up
-/// to 2 s after a panic, or four times the timeout after a timeout.
+/// to 2 s after a panic, or four times the timeout after a timeout. Beside a working handler, a stage's
+/// probe is a copy of the item, which does not wait for it.
 ///
 /// A run of bad items looks the same, until the handler responds to a later item. Without another
 /// handler, the waiting items take turns as probes, the newest first, and only its own probes count

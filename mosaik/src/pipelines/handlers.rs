@@ -118,6 +118,11 @@ impl HandlerTable {
         blame
     }
 
+    /// Returns true if `peer` is broken, and an item that has failed at these handlers has a better one.
+    pub(super) fn is_probe_beside_another(&self, peer: PeerId, failed_at: &[PeerId]) -> bool {
+        self.handlers.get(&peer).is_some_and(HandlerLoad::is_broken) && self.has_untried(failed_at)
+    }
+
     /// Returns true if a handler serves at which an item has not failed.
     fn has_untried(&self, failed_at: &[PeerId]) -> bool {
         self.handlers.iter().any(|(peer, load)| load.is_serving() && !failed_at.contains(peer))

@@ -10,7 +10,7 @@ use crate::{functions::AttemptError, id::PeerId, util::backoff::Backoff};
 const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// The pauses of a handler that takes no items.
 const PAUSES: Backoff = Backoff::new(Duration::from_millis(50), LONGEST_PAUSE);
-/// The longest pause of a broken handler beside one that serves. A probe that hangs holds its key back.
+/// The longest pause of a broken handler beside one that serves.
 const LONGEST_PROBE_PAUSE: Duration = Duration::from_secs(300);
 /// The longest pause of a handler that times out, in timeouts. The probes of many sources may be what
 /// overloads it, so they must spread out.

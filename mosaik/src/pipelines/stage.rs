@@ -63,7 +63,7 @@ impl StageRunner {
 
     /// Returns the function's response to an item.
     pub(super) async fn run<Req: Sent, Res: Sent + Send, E: Sent + Debug>(
-        &self,
+        self: &Arc<Self>,
         item: &Item,
         request: Req,
     ) -> Result<Res, ItemFailure> {
@@ -87,7 +87,7 @@ impl StageRunner {
     }
 
     async fn run_encoded(
-        &self,
+        self: &Arc<Self>,
         item: &Item,
         request: Bytes,
         read: &mut ResponseReader<'_>,
@@ -97,18 +97,34 @@ impl StageRunner {
         let mut retries = Retries::new(source.retry_for);
         let mut failed_at = Vec::new();
         let mut first_panics = BTreeMap::new();
+        // The function may have run in each, so they count for the handler. They use up no retry.
+        let mut probes = 0;
 
         loop {
             let attempt = ItemAttempt {
                 id: item.id(),
-                attempt: retries.runs.saturating_add(1),
+                attempt: retries.runs.saturating_add(probes + 1),
                 is_suspect: retries.is_suspect(),
             };
-            let assignment = self.wait_for_handler(attempt, failed_at.clone()).await?;
+            let assignment =
+                self.wait_for_handler(attempt, retries.runs, failed_at.clone()).await?;
             let peer = assignment.peer;
             if let Some(memory_freed) = item.wait_for_memory() {
                 self.handlers.lock().withdraw(assignment);
                 memory_freed.await.or(Err(ItemFailure::Stopped))?;
+                continue;
+            }
+
+            // The end gets one item of a key at a time, so it cannot get a copy.
+            if !is_end && self.handlers.lock().is_probe_beside_another(peer, &failed_at) {
+                let probe = self.clone().probe(
+                    assignment,
+                    request.clone(),
+                    attempt,
+                    source.node.random.fraction(),
+                );
+                source.node.tasks.spawn("pipelines.probe", probe);
+                probes += 1;
                 continue;
             }
 
@@ -160,20 +176,38 @@ impl StageRunner {
         }
     }
 
+    /// Tries a broken handler with a copy of an item, which goes on to another. So a probe that hangs holds no
+    /// key back.
+    async fn probe(
+        self: Arc<Self>,
+        assignment: Assignment,
+        request: Bytes,
+        attempt: ItemAttempt,
+        jitter: f64,
+    ) {
+        let started = Instant::now();
+        let response = self.caller.call(assignment.peer, &request, attempt).await;
+        let error = response.as_ref().err();
+        let call = EndedCall {
+            assignment,
+            time: started..Instant::now(),
+            error,
+            first_panic: None,
+            jitter,
+        };
+        self.handlers.lock().release(&call, &[]);
+    }
+
     async fn wait_for_handler(
         &self,
         attempt: ItemAttempt,
+        runs: u32,
         failed_at: Vec<PeerId>,
     ) -> Result<Assignment, ItemFailure> {
         self.update_if_stale();
 
         let (assigned, handler) = oneshot::channel();
-        let request = HandlerRequest {
-            is_suspect: attempt.is_suspect,
-            runs: attempt.attempt - 1,
-            failed_at,
-            assigned,
-        };
+        let request = HandlerRequest { is_suspect: attempt.is_suspect, runs, failed_at, assigned };
         {
             let mut handlers = self.handlers.lock();
             let had_waiting = handlers.has_waiting();

@@ -195,6 +195,28 @@ async fn broken_handlers_beside_a_sound_one_are_only_probed(nodes: [Network; 6])
 }
 
 #[mosaik::network_test(sim, timeout = "1h")]
+async fn probes_of_a_hung_handler_delay_no_item(nodes: [Network; 6]) {
+    let seen = Shared::default();
+    let _hung = serve_broken(&nodes[4], true, &seen);
+    let _sound = check::serve(&nodes[5]);
+    let (_members, pipeline) = start(&nodes).await;
+    sleep(secs(5)).await;
+
+    // These find out that it hangs.
+    for receipt in submit(&pipeline, 0..20).await {
+        receipt.await.unwrap().unwrap();
+    }
+    let before = seen.lock().unwrap().len();
+
+    for number in 20..320 {
+        let receipt = pipeline.submit(number).await.unwrap();
+        assert!(timeout(secs(1), receipt).await.is_ok(), "item {number} waits");
+        sleep(Duration::from_millis(500)).await;
+    }
+    assert!(seen.lock().unwrap().len() > before, "it was not probed");
+}
+
+#[mosaik::network_test(sim, timeout = "1h")]
 async fn items_flow_after_a_clock_has_jumped(nodes: [Network; 5]) {
     let _handler = check::serve(&nodes[4]);
     let (members, pipeline) = start(&nodes).await;
