@@ -30,6 +30,10 @@ pub enum EncodeError {
     /// The value would not decode as itself. The text says what to change in the type.
     #[error("{0}")]
     Unreadable(String),
+
+    /// A state has a part that the types of its group lack, during an upgrade. The text names that part.
+    #[error("{0}")]
+    NotAgreed(String),
 }
 
 impl EncodeError {

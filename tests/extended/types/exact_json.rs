@@ -122,3 +122,32 @@ fn hash_set_in_a_transparent_wrapper_is_sorted() {
     let sorted = encode(&Json(Vec::from_iter(10..99))).unwrap();
     assert_eq!(encode(&Json(Tags((10..99).collect()))).unwrap(), sorted);
 }
+
+#[mosaik::group_state("tests.types.supply", quorum = 3)]
+#[derive(Clone, Default)]
+struct Supply(mosaik::primitives::json::Json<u128>);
+
+#[mosaik::group_state]
+impl Supply {
+    pub fn mint(&mut self, amount: u64) {
+        *self.0 += u128::from(amount);
+    }
+}
+
+#[mosaik::network_test(sim)]
+async fn state_that_cannot_be_encoded_is_no_divergence(nodes: [Network; 3]) {
+    let log = mosaik_tests::node_log::NodeLog::listen();
+    let members = nodes.each_ref().map(Network::join::<Supply>);
+    members[0].when().online().await;
+    let mut events = members[0].events();
+    for _ in 0..2 {
+        members[0].mint(u64::MAX).await.unwrap();
+    }
+    tokio::time::sleep(mosaik_tests::secs(30)).await;
+
+    while let Ok(event) = events.try_recv() {
+        assert!(!matches!(event, mosaik::groups::GroupEvent::Diverged { .. }));
+    }
+    assert_eq!(log.count("no snapshot can be made"), 3, "{}", log.lines());
+    assert_eq!(log.count("before the switch"), 0);
+}

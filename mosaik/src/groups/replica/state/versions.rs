@@ -428,7 +428,7 @@ impl TranslatedState {
 
 impl FrozenMachine for TranslatedState {
     fn encode(&self) -> Result<Bytes, EncodeError> {
-        self.translation.whole_state(&self.state.encode()?, Fidelity::Lossy).map_err(unreadable)
+        self.translation.whole_state(&self.state.encode()?, Fidelity::Lossy).map_err(not_converted)
     }
 
     fn digest(&self) -> Result<Digest, EncodeError> {
@@ -456,7 +456,7 @@ impl FrozenMachine for ComparedState {
     fn encode(&self) -> Result<Bytes, EncodeError> {
         let own = self.state.encode()?;
         let Some((_, down)) = self.binding.machine_translations() else { return Ok(own) };
-        down.whole_state(&own, Fidelity::Lossless).map_err(unreadable)
+        down.whole_state(&own, Fidelity::Lossless).map_err(not_converted)
     }
 
     fn digest(&self) -> Result<Digest, EncodeError> {
@@ -479,10 +479,10 @@ impl FrozenMachine for ComparedState {
     }
 }
 
-fn unreadable(error: ConvertError) -> EncodeError {
+fn not_converted(error: ConvertError) -> EncodeError {
     match error {
         ConvertError::Exceeds(limit) if limit.kind != ReadLimitKind::Json => {
-            EncodeError::Unreadable(limit.to_string())
+            EncodeError::NotAgreed(limit.to_string())
         }
         _ => EncodeError::Refused,
     }

@@ -56,12 +56,12 @@ fn has_unsuitable_digest(state: FrozenReplica, mut scratch: Replica) -> bool {
 }
 
 /// Hashes a checkpoint, and records the size of its state. `scratch` is needed for one that has a stored
-/// digest. It runs the user's code, and may block.
+/// digest. It runs the user's code, and may block. The text says why the state cannot be encoded.
 fn hash_checkpoint(
     member: &MemberState,
     frozen: FrozenCheckpoint,
     scratch: Option<Box<Replica>>,
-) -> HashedCheckpoint {
+) -> (HashedCheckpoint, Option<String>) {
     let FrozenCheckpoint { own, replica, copies, stored, clone_time } = frozen;
     let _counted = copies.token();
 
@@ -76,8 +76,10 @@ fn hash_checkpoint(
     }
     let hash_time = started.elapsed();
 
+    let mut unencodable = None;
     match (&digest, stored.zip(scratch)) {
-        (Err(EncodeError::Unreadable(excess)), _) => report_excess(member, own.id.index, excess),
+        (Err(EncodeError::NotAgreed(excess)), _) => report_excess(member, own.id.index, excess),
+        (Err(EncodeError::Unreadable(cause)), _) => unencodable = Some(shown(cause.clone())),
         (Err(error), _) => {
             let group = member.config().id.fmt_short();
             tracing::debug!(%group, index = %own.id.index, error = %shown(error.to_string()), "a checkpoint has no digest");
@@ -92,7 +94,7 @@ fn hash_checkpoint(
         (Ok(_), None) => {}
     }
 
-    HashedCheckpoint { own, digest: digest.ok(), hash_time, clone_time }
+    (HashedCheckpoint { own, digest: digest.ok(), hash_time, clone_time }, unencodable)
 }
 
 /// The task ends with the Raft node.
@@ -107,16 +109,27 @@ pub(in crate::groups::worker) fn spawn_hashing(
     let base = cx.base_format();
 
     cx.core.tasks().spawn("groups.checkpoints", async move {
+        let mut was_unencodable = false;
         while let Some(frozen) =
             checkpoints.recv().await.and_then(|queued| queued.lock().take().map(Box::new))
         {
             let scratch =
                 frozen.stored.is_some().then(|| Box::new(new_replica().with_base(base.clone())));
             let member = core.clone();
-            let hash = move || Box::new(hash_checkpoint(&member, *frozen, scratch));
+            let hash = move || hash_checkpoint(&member, *frozen, scratch);
 
-            let Some(hashed) = core.tasks().blocking("groups.digest", hash).await else { return };
-            if reports.send(WorkerTaskReport::Digest(me, hashed)).await.is_err() {
+            let Some((hashed, unencodable)) = core.tasks().blocking("groups.digest", hash).await else { return };
+            if let Some(cause) = &unencodable && !was_unencodable {
+                tracing::error!(
+                    group = %core.config().id.fmt_short(),
+                    %cause,
+                    "{} has a state that cannot be encoded, so no snapshot can be made; correct the value by a command",
+                    core.config().title.name
+                );
+            }
+            was_unencodable = unencodable.is_some();
+
+            if reports.send(WorkerTaskReport::Digest(me, Box::new(hashed))).await.is_err() {
                 return;
             }
         }
