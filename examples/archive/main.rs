@@ -55,9 +55,14 @@ async fn main() -> anyhow::Result<()> {
         .route("/accounts/{account}", get(balance).post(deposit))
         .merge(mosaik::web::health_routes(&network))
         .with_state(ledger.clone());
-    let server = axum::serve(listener, routes).with_graceful_shutdown(stop_signal()?);
+    let drain = network.drain_guard();
+    tokio::spawn(async move {
+        // The drain ends the event streams, and waits for this task to finish the other requests.
+        axum::serve(listener, routes).with_graceful_shutdown(drain.started()).await
+    });
+
     let outcome = tokio::select! {
-        served = server => served.map_err(anyhow::Error::from),
+        () = stop_signal()? => Ok(()),
         failed = network.run(ledger) => failed,
     };
 

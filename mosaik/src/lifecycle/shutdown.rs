@@ -207,7 +207,7 @@ pub struct DrainGuard {
 
 impl DrainGuard {
     /// Waits until the node begins to shut down. Cancel safe.
-    pub async fn started(&self) {
-        self.started.cancelled().await;
+    pub fn started(&self) -> impl Future<Output = ()> + Send + 'static + use<> {
+        self.started.clone().cancelled_owned()
     }
 }

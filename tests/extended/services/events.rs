@@ -228,3 +228,30 @@ async fn topic_is_filtered_and_a_bad_item_does_not_end_the_feed(nodes: [Network;
         assert_eq!(browser.event().await.unwrap(), r#"message "good""#);
     }
 }
+
+/// The order of `embedding.md`.
+#[tokio::test]
+async fn own_server_stops_with_the_drain_while_a_browser_listens() {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+    let [node] = mosaik_tests::nodes::<1>().await;
+    let config = mosaik::collections::CollectionConfig::default()
+        .with_quorum(mosaik::groups::Quorum::Strict(1));
+    let feed = EventFeed::new(&Topic::<String>::writer_with_config(&node, "events.stop", config));
+    let routes =
+        axum::Router::new().fallback(async move |last: LastEventId| feed.stream(last).await);
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut browser = tokio::net::TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+
+    let drain = node.drain_guard();
+    let server = tokio::spawn(async move {
+        axum::serve(listener, routes).with_graceful_shutdown(drain.started()).await
+    });
+    browser.write_all(b"GET / HTTP/1.1\r\nhost: test\r\n\r\n").await.unwrap();
+    let mut status = [0; 12];
+    within(browser.read_exact(&mut status)).await.unwrap();
+    assert_eq!(&status, b"HTTP/1.1 200");
+
+    node.drain().await;
+    within(server).await.unwrap().unwrap();
+}
