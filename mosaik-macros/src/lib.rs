@@ -8,6 +8,7 @@
 #![allow(special_module_name, reason = "the folder `main` is named after its macro")]
 
 mod channel;
+mod conditions;
 mod crate_path;
 mod data;
 mod declare;
@@ -140,7 +141,8 @@ pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// and outboxes.
 #[proc_macro_attribute]
 pub fn group_state(attribute: TokenStream, item: TokenStream) -> TokenStream {
-    group_state::group_state(attribute.into(), item.into()).into()
+    conditions::expand("group_state", attribute.into(), item.into(), group_state::group_state)
+        .into()
 }
 
 /// Makes a struct replicated: its fields are collections that one consensus group keeps together.
@@ -231,7 +233,7 @@ pub fn data(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `crate = ::path` | where a renamed mosaik is found |
 #[proc_macro_attribute]
 pub fn function(attribute: TokenStream, item: TokenStream) -> TokenStream {
-    function::function(attribute.into(), item.into()).into()
+    conditions::expand("function", attribute.into(), item.into(), function::function).into()
 }
 
 /// Declares a pipeline: items pass through functions on any nodes, and end in a group, once and in order.
@@ -255,7 +257,7 @@ pub fn function(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `crate = ::path` | where a renamed mosaik is found |
 #[proc_macro_attribute]
 pub fn pipeline(attribute: TokenStream, item: TokenStream) -> TokenStream {
-    pipeline::pipeline(attribute.into(), item.into()).into()
+    conditions::expand("pipeline", attribute.into(), item.into(), pipeline::pipeline).into()
 }
 
 /// Makes a function the entry point of a program that is a node.
@@ -287,7 +289,7 @@ pub fn pipeline(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `crate = ::path` | where a renamed mosaik is found |
 #[proc_macro_attribute]
 pub fn main(attribute: TokenStream, item: TokenStream) -> TokenStream {
-    main::main(attribute.into(), item.into()).into()
+    conditions::expand("main", attribute.into(), item.into(), main::main).into()
 }
 
 /// Makes a function a test that is given connected nodes.
@@ -307,7 +309,8 @@ pub fn main(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `crate = ::path` | where a renamed mosaik is found |
 #[proc_macro_attribute]
 pub fn network_test(attribute: TokenStream, item: TokenStream) -> TokenStream {
-    network_test::network_test(attribute.into(), item.into()).into()
+    conditions::expand("network_test", attribute.into(), item.into(), network_test::network_test)
+        .into()
 }
 
 #[doc(hidden)]

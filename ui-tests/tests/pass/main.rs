@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
+mod conditions;
 mod declare;
 mod entry;
 mod group_state;

@@ -6,6 +6,7 @@ pub(crate) mod outbox;
 mod parse;
 mod shards;
 
+pub(crate) use self::shards::is_mail;
 use proc_macro2::TokenStream;
 
 use crate::errors::Errors;

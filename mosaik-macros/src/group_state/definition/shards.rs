@@ -10,14 +10,6 @@ use crate::errors::Errors;
 /// Finds the field by the last part of its type's path. If that misses it, the expansion does not compile.
 pub(super) fn mail_field(item: &DeriveInput, errors: &mut Errors) -> Option<Member> {
     let Data::Struct(data) = &item.data else { return None };
-    let is_mail = |ty: &Type| {
-        let Type::Path(ty) = ty else { return false };
-        ty.path
-            .segments
-            .last()
-            .is_some_and(|last| last.ident == "Mail" && !last.arguments.is_none())
-    };
-
     let mut fields =
         data.fields.members().zip(&data.fields).filter(|(_, field)| is_mail(&field.ty));
     let (member, _) = fields.next()?;
@@ -25,6 +17,11 @@ pub(super) fn mail_field(item: &DeriveInput, errors: &mut Errors) -> Option<Memb
         errors.at(&other.ty, "one `Mail` field carries all mail: remove this one");
     }
     Some(member)
+}
+
+pub(crate) fn is_mail(ty: &Type) -> bool {
+    let Type::Path(ty) = ty else { return false };
+    ty.path.segments.last().is_some_and(|last| last.ident == "Mail" && !last.arguments.is_none())
 }
 
 pub(super) fn expand(model: &Model, Sharding { shards, key, retain }: &Sharding) -> TokenStream {
