@@ -61,6 +61,7 @@ pub(crate) struct MosaikFlags {
     #[arg(
         long,
         id = "mosaik-bootstrap",
+        value_delimiter = ',',
         value_name = "NODE",
         value_parser = parsed::<Bootstrap>,
         action = ArgAction::Append
@@ -75,6 +76,7 @@ pub(crate) struct MosaikFlags {
     #[arg(
         long,
         id = "mosaik-bind",
+        value_delimiter = ',',
         value_name = "ADDR",
         value_parser = address,
         action = ArgAction::Append
@@ -86,6 +88,7 @@ pub(crate) struct MosaikFlags {
     #[arg(
         long,
         id = "mosaik-advertise",
+        value_delimiter = ',',
         value_name = "ADDR",
         value_parser = address,
         action = ArgAction::Append
@@ -142,6 +145,7 @@ pub(crate) struct MosaikFlags {
     #[arg(
         long,
         id = "mosaik-relay",
+        value_delimiter = ',',
         value_name = "URL",
         value_parser = parsed::<Relay>,
         action = ArgAction::Append
@@ -171,6 +175,7 @@ pub(crate) struct MosaikFlags {
     #[arg(
         long,
         id = "mosaik-address-server",
+        value_delimiter = ',',
         value_name = "URL",
         value_parser = parsed::<AddressServer>,
         action = ArgAction::Append
@@ -223,6 +228,7 @@ pub(crate) struct MosaikFlags {
     #[arg(
         long,
         id = "mosaik-dht-node",
+        value_delimiter = ',',
         value_name = "NODE",
         value_parser = parsed::<String>,
         action = ArgAction::Append

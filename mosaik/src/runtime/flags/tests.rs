@@ -37,6 +37,13 @@ fn argv(line: &str) -> impl Iterator<Item = OsString> {
 }
 
 #[test]
+fn flag_of_addresses_takes_a_list() {
+    let listed = parse_as::<Plain>("app --bootstrap a:1,b:2 --bind 127.0.0.1:4,[::1]:5").unwrap();
+    let repeated = "app --bootstrap a:1 --bootstrap b:2 --bind 127.0.0.1:4 --bind [::1]:5";
+    assert_eq!(listed, parse_as::<Plain>(repeated).unwrap());
+}
+
+#[test]
 fn both_kinds_of_flags_are_read_from_one_line() {
     let (flags, args) = parse_as::<Plain>(&format!(
         "app --network a --nickname ann --bootstrap {ID}@a:1 --bootstrap {ID} -vv --tag t \
