@@ -66,6 +66,13 @@ async function openWith(browser, fixture, given) {
 	return opened;
 }
 
+/** Clicks as a mouse does: on whatever lies on top at the element's middle. */
+async function clickAt(page, locator) {
+	await locator.scrollIntoViewIfNeeded();
+	const { x, y, width, height } = await locator.boundingBox();
+	await page.mouse.click(x + width / 2, y + height / 2);
+}
+
 export const checks = {
 	async "the topology shows every node and marks this one"({ page, peers }) {
 		await page.locator("#connection", { hasText: "Live" }).waitFor();
@@ -115,6 +122,37 @@ export const checks = {
 		await show(page, "pipelines");
 		await rows(page).filter({ hasText: /admit.*check → chain.*stalled a retry of check: <b>down<.b>7/ }).waitFor();
 		await rows(page).filter({ hasText: /idle.*no handler check/ }).waitFor();
+		await clickAt(page, page.locator('#tabs a[href="#catalog"]'));
+		await page.locator("[data-view=catalog]").waitFor();
+		await close();
+	},
+
+	async "a mouse reaches each view, and the first subject in it"({ page }) {
+		for (const view of VIEWS) {
+			await clickAt(page, page.locator(`#tabs a[href="#${view}"]`));
+			await page.locator(`[data-view=${view}]`).waitFor();
+
+			const subject = page.locator("#view a.name").first();
+			if ((await subject.count()) === 0) continue;
+			const target = await subject.getAttribute("href");
+			await clickAt(page, subject);
+			await until(page, `the subject in ${view} opens`, async () => page.url().endsWith(target));
+		}
+		await show(page, "topology");
+	},
+
+	async "a long name of a node is cut before its end"({ browser, fixture }) {
+		const peer = peerWith("ab".repeat(32), ["api"]);
+		const peers = [{ ...peer, labels: { name: `${"sequencer".repeat(9)}-12` } }];
+		const roles = [{ name: "api", wanted: 1, nodes: [peer.id], ready: [peer.id] }];
+		const { page, close } = await openWith(browser, fixture, { peers, roles, flows: [] });
+
+		for (const view of ["topology", "flow"]) {
+			await show(page, view);
+			const link = peerLink(page, "#view", peer.id);
+			const [whole, end] = [await link.boundingBox(), await link.getByText("-12", { exact: true }).boundingBox()];
+			assert.ok(end.width > 0 && end.x + end.width <= whole.x + whole.width, view);
+		}
 		await close();
 	},
 

@@ -5,7 +5,7 @@ import { latency, nameOf, rate, shortId } from "./format.js";
 import { CARD_LIMIT, layOut } from "./layout.js";
 import { isSelected, route } from "./route.js";
 import { peerName, roleNames, rolesOf, store } from "./store.js";
-import { icon, peerBadges, roleLabel, selects } from "./widgets.js";
+import { icon, keepingEnd, peerBadges, roleLabel, selects } from "./widgets.js";
 
 /** @import { Box, Layout } from "./layout.js" */
 /** @import { Peer, Role } from "./store.js" */
@@ -131,7 +131,7 @@ function card(peer, roles, box) {
 			...position(box),
 			class: `node${peer.is_local ? " local" : ""}${isDim ? " dim" : ""}`,
 		},
-		h("div", { class: "title" }, h("b", {}, peerName(peer.id)), peerBadges(peer)),
+		h("div", { class: "title" }, h("b", {}, keepingEnd(peerName(peer.id))), peerBadges(peer)),
 		h(
 			"div",
 			{ class: "subtitle" },

@@ -5,7 +5,7 @@ import { h } from "./dom.js";
 import { counted, integer, largest, nameOf, rate, sum } from "./format.js";
 import { isSelected, route } from "./route.js";
 import { comparePeers, peerName, rolesOf, store } from "./store.js";
-import { groupState, link, selects, stateName } from "./widgets.js";
+import { groupState, keepingEnd, link, selects, stateName } from "./widgets.js";
 
 /** @import { Child } from "./dom.js" */
 /** @import { Kind } from "./route.js" */
@@ -35,7 +35,7 @@ export function peerMark(id, shape, style = "") {
 			title: peerName(id) + (notes && ` (${notes})`),
 			tabindex: shape === "square" && -1,
 		},
-		shape === "chip" && peerName(id),
+		shape === "chip" && keepingEnd(peerName(id)),
 	);
 }
 

@@ -240,3 +240,12 @@ export function eventList(events) {
 		);
 	return h("ol", { class: "events" }, events.map(item));
 }
+
+/**
+ * Splits a name so that it is cut before its end, where those of a role's nodes differ.
+ * @param {string} name
+ */
+export function keepingEnd(name) {
+	const letters = Array.from(new Intl.Segmenter().segment(name), (part) => part.segment);
+	return [h("span", { class: "name-start" }, letters.slice(0, -3).join("")), h("span", { class: "name-end" }, letters.slice(-3).join(""))];
+}
