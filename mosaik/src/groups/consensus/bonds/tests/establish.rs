@@ -264,12 +264,21 @@ async fn identity_change_during_handshake_reaches_the_peer() {
 #[tokio::test(start_paused = true)]
 async fn no_task_outlives_its_group() {
     let Pair { nodes, a, b, .. } = pair().await;
+    let running = || Vec::from_iter(nodes.iter().map(|node| node.tasks.running()));
     drop((a, b));
     sleep(Duration::from_secs(60)).await;
-    for node in &nodes {
-        node.tasks.cancel();
-        soon(node.tasks.ended()).await;
-    }
+    // The tasks of the link stay, so only a second group shows what one leaves behind.
+    let without_group = running();
+
+    let (mut a, mut b) = (nodes[0].join(spec(1)), nodes[1].join(spec(2)));
+    a.set_peers(&[b.id]);
+    b.set_peers(&[a.id]);
+    drop((a.up().await, b.up().await));
+    assert_ne!(running(), without_group);
+
+    drop((a, b));
+    sleep(Duration::from_secs(60)).await;
+    assert_eq!(running(), without_group);
 }
 
 #[tokio::test(start_paused = true)]
