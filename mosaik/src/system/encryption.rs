@@ -1,4 +1,4 @@
-//! Encryption at rest: XChaCha20-Poly1305 in the STREAM construction, as `contributing/formats.md`
+//! Encryption at rest: XChaCha20-Poly1305 in the STREAM construction, as `mosaik/FORMATS.md`
 //! describes it.
 
 use std::{io, ops::Range, path::Path};

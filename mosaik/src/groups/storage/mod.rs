@@ -1,4 +1,4 @@
-//! Keeps the members of a node's groups on disk. `contributing/formats.md` describes the files.
+//! Keeps the members of a node's groups on disk. `mosaik/FORMATS.md` describes the files.
 //!
 //! All groups share one write-ahead log, so one fsync serves them all. Memory holds a
 //! description of each entry. Long contents and the snapshots are read from their files when they are needed.

@@ -76,7 +76,7 @@ pub(crate) async fn new_log_on(disk: Disk, has_key: bool) -> StoredLog {
     store.start(GroupId::zero(), Some(new_member())).await.unwrap()
 }
 
-/// Writes a snapshot's file in one piece, as `contributing/formats.md` describes it.
+/// Writes a snapshot's file in one piece, as `mosaik/FORMATS.md` describes it.
 async fn write_whole(
     snapshot: &StoredSnapshot,
     folder: &StoreFolder,

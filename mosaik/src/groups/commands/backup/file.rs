@@ -1,4 +1,4 @@
-//! The format of a backup, as `contributing/formats.md` describes it.
+//! The format of a backup, as `mosaik/FORMATS.md` describes it.
 
 use std::{
     io::{self, ErrorKind},
