@@ -100,7 +100,6 @@ impl OnLag {
 #[derive(Default)]
 pub(crate) struct ConsumerEnd {
     pub(crate) includes_local: bool,
-    pub(crate) criteria: Option<Expr>,
     pub(crate) backoff: Option<Expr>,
     pub(crate) require: Vec<Expr>,
     pub(crate) require_ticket: Vec<Expr>,
@@ -113,12 +112,10 @@ impl ConsumerEnd {
     fn calls(&self) -> TokenStream {
         let Self { require, require_ticket, .. } = self;
         let include_local = self.includes_local.then(|| quote!(.include_local()));
-        let criteria = self.criteria.iter();
         let backoff = self.backoff.iter();
         let online_when = self.online_when.iter();
         quote! {
             #include_local
-            #(.with_criteria(#criteria))*
             #(.with_backoff(#backoff))*
             #(.require(#require))*
             #(.require_ticket(#require_ticket))*
@@ -128,7 +125,7 @@ impl ConsumerEnd {
 }
 
 impl Channel {
-    /// The inherent items, and the traits behind `ProducerOf` and `ConsumerOf`.
+    /// The inherent items, and the traits `StreamProducer` and `StreamConsumer`.
     pub(crate) fn expand(&self) -> TokenStream {
         let inherent = self.inherent();
         let producer = self.producer.as_ref().map(|end| self.producer_impl(end));

@@ -70,8 +70,8 @@ use proc_macro::TokenStream;
 /// `datum`, get a builder from `Streams::producer_for` or `consumer_for`.
 ///
 /// Generates `impl Datum`, the constructors `producer`, `consumer`, `online_producer` and
-/// `online_consumer`, `impl StreamProducer` and `impl StreamConsumer` (so that `ProducerOf<Reading>`
-/// and `ConsumerOf<Reading>` name the handles), `INTENT`, and `STREAM_ID` for types without
+/// `online_consumer`, `impl StreamProducer` and `impl StreamConsumer`,
+/// `INTENT`, and `STREAM_ID` for types without
 /// parameters.
 #[proc_macro_attribute]
 pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {

@@ -18,8 +18,8 @@ use std::{
 use cluster::{Cluster, Counter, command};
 use futures::future::join_all;
 use mosaik::{
-    Bytes, GroupKey, Network,
-    groups::Quorum,
+    Bytes, Network,
+    groups::{GroupKey, Quorum},
     pipelines::{End, Pipeline},
     testing::{Faults, LinkQuality, Simulation, simulate},
 };

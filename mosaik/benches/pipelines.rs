@@ -12,9 +12,9 @@ use std::time::Duration;
 use cluster::{Cluster, Counter};
 use figures::{Figures, Goal, Unit, rate_of};
 use mosaik::{
-    Bytes, GroupKey, Network,
+    Bytes, Network,
     functions::{Caller, Handler},
-    groups::{Client, Quorum},
+    groups::{Client, GroupKey, Quorum},
     pipelines::{End, Pipeline},
 };
 

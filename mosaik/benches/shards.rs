@@ -21,8 +21,8 @@ use figures::{
 };
 use futures::future::{join_all, try_join_all};
 use mosaik::{
-    GroupKey, Network, UniqueId, discovery,
-    groups::Connect,
+    Network, UniqueId, discovery,
+    groups::{Connect, GroupKey},
     imbl::OrdMap,
     shards::{Mail, ShardHost, Sharded},
     testing::{Simulation, simulate},

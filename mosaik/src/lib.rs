@@ -116,23 +116,3 @@ pub use mosaik_macros::main;
 pub use mosaik_macros::{data, function, group_state, network_test, pipeline, replicated, stream};
 pub use network::Network;
 pub use schema::Datum;
-
-// The root paths of mosaik 0.4.
-#[cfg(feature = "tdx")]
-#[doc(hidden)]
-pub use tee::tdx::{self, NetworkTdxExt};
-#[doc(hidden)]
-pub use {
-    collections::{
-        CollectionConfig, CollectionReader, CollectionWriter, ReaderOf, StoreId, WriterOf,
-    },
-    functions::{
-        CallContext, CallerOf, Function, FunctionCaller, FunctionHandler, FunctionId, HandlerOf,
-    },
-    groups::{
-        Consistency,
-        Consistency::{Strong, Weak},
-        GroupKey,
-    },
-    streams::{ConsumerOf, Criteria, ProducerOf, StreamConsumer, StreamProducer},
-};

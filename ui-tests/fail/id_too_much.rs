@@ -1,3 +1,3 @@
-const A: mosaik::UniqueId = mosaik::id!("a", "b");
+const A: mosaik::UniqueId = mosaik::unique_id!("a", "b");
 
 fn main() {}

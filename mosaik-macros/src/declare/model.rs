@@ -11,7 +11,7 @@ use crate::{
 };
 
 const KEYS: &str = "require, require_ticket, zone, online_when, max_consumers, buffer_size, \
-     disconnect_lagging, criteria, backoff";
+     disconnect_lagging, backoff";
 
 pub(super) struct Model {
     pub(super) attrs: Vec<Attribute>,
@@ -128,8 +128,7 @@ impl Ends {
                 set(&mut producer.buffer, value, &key, errors);
             }
             "disconnect_lagging" => set(&mut producer.disconnect_lagging, value, &key, errors),
-            "backoff" => set(&mut consumer.backoff, value, &key, errors),
-            _ => set(&mut consumer.criteria, value, &key, errors),
+            _ => set(&mut consumer.backoff, value, &key, errors),
         }
     }
 }
@@ -161,7 +160,7 @@ fn configured(
         "max_consumers" | "buffer_size" | "disconnect_lagging" => {
             (Some(Side::Producer), Some(Side::Producer))
         }
-        "criteria" | "backoff" => (Some(Side::Consumer), Some(Side::Consumer)),
+        "backoff" => (Some(Side::Consumer), Some(Side::Consumer)),
         _ => {
             errors.at(key, format!("unknown key `{key}`; expected one of: {KEYS}"));
             return None;

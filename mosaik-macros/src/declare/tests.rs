@@ -43,7 +43,6 @@ fn an_id_expression_and_entries_of_both_sides() {
         consumer require_ticket: Signed { by: KEY },
         consumer online_when: |c| c.minimum_of(0),
         producer online_when: |c| c.minimum_of(2),
-        criteria: Criteria::default(),
         backoff: slow(),
     })));
 }
@@ -82,8 +81,8 @@ fn all_errors_of_a_declaration_are_reported_together() {
         max_consumers: 1,
         max_consumers: 2,
         online_when: 3,
-        criteria: C,
-        producer criteria: C
+        backoff: C,
+        producer backoff: C
     });
     assert_snapshot!(messages(wrong).join("\n"));
 }

@@ -1,4 +1,4 @@
-//! `unique_id!`, `id!`, `tag!`: ids hashed at compile time, and tags with variables in them.
+//! `unique_id!`, `tag!`: ids hashed at compile time, and tags with variables in them.
 
 mod parse;
 #[cfg(test)]

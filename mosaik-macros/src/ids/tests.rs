@@ -23,7 +23,9 @@ fn tags_may_have_variables() {
     for text in ["zone={}", "{1}", "a}", "{"] {
         let hash = parses(quote!(::mosaik, tag, #text)).unwrap();
         assert!(hash.contains("from_hex_or_hash"), "{hash}");
-        assert!(parses(quote!(::mosaik, id, "{zone}")).unwrap().contains("from_hex_or_hash"));
+        assert!(
+            parses(quote!(::mosaik, unique_id, "{zone}")).unwrap().contains("from_hex_or_hash")
+        );
     }
 }
 
@@ -39,7 +41,7 @@ fn the_limit_is_that_of_the_runtime() {
 fn non_literal_is_refused() {
     for wrong in [quote!(), quote!(PRICES), quote!("a", "b"), quote!(3), quote!(concat!("a", "b"))]
     {
-        let error = parses(quote!(::mosaik, id, #wrong)).unwrap_err();
-        assert!(error.contains("`id!` takes one string literal"), "{error}");
+        let error = parses(quote!(::mosaik, unique_id, #wrong)).unwrap_err();
+        assert!(error.contains("`unique_id!` takes one string literal"), "{error}");
     }
 }

@@ -111,15 +111,8 @@ pub(super) fn parse(
     let includes_local = includes_local
         .and_then(|expr| values::boolean(expr, "include_local", errors))
         .unwrap_or(false);
-    let consumer = ConsumerEnd {
-        includes_local,
-        criteria: None,
-        backoff: None,
-        require,
-        require_ticket,
-        zone,
-        online_when,
-    };
+    let consumer =
+        ConsumerEnd { includes_local, backoff: None, require, require_ticket, zone, online_when };
 
     Some(Input {
         krate: CratePath::new(options.crate_path()),

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use futures::{StreamExt, stream};
-use mosaik::GroupKey;
+use mosaik::groups::GroupKey;
 
 use super::nodes;
 use crate::figures::{Figures, Goal, Unit};

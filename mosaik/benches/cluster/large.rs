@@ -6,7 +6,10 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mosaik::{GroupKey, groups::CommandError, imbl::OrdMap};
+use mosaik::{
+    groups::{CommandError, GroupKey},
+    imbl::OrdMap,
+};
 use tokio::time::sleep;
 
 use super::nodes;

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mosaik::{GroupKey, imbl::OrdMap};
+use mosaik::{groups::GroupKey, imbl::OrdMap};
 use tokio::time::sleep;
 
 use crate::{

@@ -17,13 +17,6 @@ macro_rules! unique_id {
     ($($text:tt)*) => { $crate::private::__id!($crate, unique_id, $($text)*) };
 }
 
-/// The same as [`unique_id!`](crate::unique_id!).
-#[doc(hidden)]
-#[macro_export]
-macro_rules! id {
-    ($($text:tt)*) => { $crate::private::__id!($crate, id, $($text)*) };
-}
-
 /// The [`Tag`](crate::Tag) of a string literal. It is hashed at compile time, or at run time if it
 /// interpolates variables as `format!` does.
 ///

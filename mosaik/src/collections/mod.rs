@@ -23,8 +23,6 @@
 //! If one of two writers is killed, the other reports a [`CollectionEvent`], and
 //! [writes again](crate::guide::quorums) once it knows of that end. See the
 //! [guide](crate::guide::collections).
-//!
-//! The names of the submodules can also be imported from here.
 
 #![allow(clippy::type_complexity, reason = "futures say in full what they resolve to")]
 
@@ -53,8 +51,6 @@ pub use self::{
     },
 };
 
-#[expect(deprecated)]
-pub use self::store::config::SyncConfig;
 pub use self::{
     handles::client::CollectionClient,
     kinds::{
@@ -62,11 +58,12 @@ pub use self::{
         topic::Topic, vec::Vec, work::WorkQueue,
     },
     store::{TxError, config::CollectionConfig},
-    types::{error::Error, version::Version},
+    types::{
+        error::{Error, FullCause},
+        version::Version,
+    },
 };
 pub(crate) use self::{handles::collection::collection_formats, kinds::names::roles_of};
-// The documentation shows these in the modules below.
-#[doc(hidden)]
 pub use self::{
     handles::{
         changes::{Change, Changes, Lagged},
@@ -110,102 +107,3 @@ pub use self::{
     },
 };
 pub use crate::id::UniqueId as StoreId;
-
-/// Writes as values and as futures, the cause of `Full`, and positions that outlast a restore.
-pub mod writes {
-    pub use super::{
-        handles::{client::Writes, extend::Extending},
-        kinds::{
-            cell::CellCommand,
-            locks::LockCommand,
-            map::{MapCommand, MapEntry},
-            once::OnceCommand,
-            queue::QueueCommand,
-            set::SetCommand,
-            topic::TopicCommand,
-            vec::VecCommand,
-            work::WorkCommand,
-        },
-        store::{
-            bookmark::{Bookmark, BookmarkError},
-            writing::Writing,
-        },
-        types::{command::Command, error::FullCause},
-    };
-}
-
-/// The transactions of a replicated struct, and their views of its fields.
-pub mod transactions {
-    pub use super::{
-        kinds::{
-            cell::CellTx, locks::LockTx, map::MapTx, once::OnceTx, queue::QueueTx, set::SetTx,
-            topic::TopicTx, vec::VecTx, work::WorkTx,
-        },
-        store::{Abort, Transaction, TxCore},
-    };
-}
-
-/// Conditions, events and streams of changes.
-pub mod observing {
-    pub use super::{
-        handles::changes::{Change, Changes, Lagged},
-        kinds::{
-            cell::CellChange, locks::LockChange, map::MapChange, once::OnceChange,
-            queue::QueueChange, set::SetChange, topic::TopicChange, vec::VecChange,
-            work::WorkChange,
-        },
-        store::when::When,
-        types::events::{CollectionEvent, CollectionEvents},
-    };
-}
-
-/// The contents of a collection at one version, their iterators, and the bounds on elements.
-pub mod contents {
-    pub use super::{
-        kinds::{
-            cell::CellState,
-            locks::LockState,
-            map::{MapIter, MapKeys, MapState, MapValues},
-            once::OnceState,
-            queue::{QueueIter, QueueRange, QueueState},
-            set::{SetIter, SetState},
-            topic::TopicState,
-            vec::{VecIter, VecState},
-            work::WorkState,
-        },
-        types::value::{Key, OrderedKey, Value},
-    };
-}
-
-/// The jobs of a [`WorkQueue`] and the guards of [`Locks`].
-pub mod leases {
-    pub use super::kinds::{
-        locks::{LockError, LockGuard},
-        work::{Job, JobOptions, WorkCounts},
-    };
-}
-
-/// Declarations of collections, and aliases for their handles.
-pub mod declaring {
-    pub use super::{
-        handles::{
-            client::ConnectStruct,
-            define::{
-                CollectionDef, CollectionFromDef, CollectionReader, CollectionWriter, ReaderDef,
-                ReaderOf, WriterDef, WriterOf,
-            },
-        },
-        kinds::{
-            cell::{CellReader, CellWriter},
-            map::{MapReader, MapWriter},
-            once::{OnceReader, OnceWriter},
-            queue::{
-                BoundedPriorityQueue, PriorityQueueReader, PriorityQueueWriter,
-                UnboundedPriorityQueue,
-            },
-            set::{SetReader, SetWriter},
-            vec::{VecReader, VecWriter},
-            work::{WorkQueueReader, WorkQueueWriter},
-        },
-    };
-}

@@ -274,18 +274,6 @@ impl ConfigBuilder {
         self
     }
 
-    /// The same as `with_dht(false)`.
-    #[doc(hidden)]
-    pub fn no_dht_bootstrap(self) -> Self {
-        self.with_dht(false)
-    }
-
-    /// The opposite of [`with_dht`](Self::with_dht).
-    #[doc(hidden)]
-    pub fn with_no_dht_bootstrap(self, no_dht: bool) -> Self {
-        self.with_dht(!no_dht)
-    }
-
     /// Adds nodes of a DHT of your own, each as `host:port`: it is used instead of the public one.
     /// A node without an IPv4 address is skipped with a warning.
     pub fn with_dht_nodes<T: Into<String>>(mut self, nodes: impl IntoIterator<Item = T>) -> Self {

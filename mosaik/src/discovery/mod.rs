@@ -56,8 +56,6 @@ pub use config::{Config, ConfigBuilder, ConfigBuilderError, IntoConfig};
 pub use description::Description;
 pub use entry::{PeerEntry, SignedPeerEntry};
 pub use error::Error;
-#[doc(hidden)]
-pub use event::AnnounceEvent;
 pub use event::Event;
 pub(crate) use gate::CatalogGate;
 pub use handle::Discovery;

@@ -1,70 +1,7 @@
 //! Definitions of functions, as values and as types.
 
-use std::{
-    future::Future,
-    hash::{Hash, Hasher},
-    marker::PhantomData,
-};
-
 use super::{CallContext, handler};
-use crate::{
-    id::{FunctionId, UniqueId},
-    network::Network,
-    schema::Sent,
-    schema::released_type_name,
-};
-
-/// A function that takes `Req` and returns `Res`, or its own error `E`, under a name.
-#[derive(derive_more::Debug)]
-#[doc(hidden)]
-pub struct FunctionDef<Req, Res, E = ()> {
-    /// The name; `None` is one that follows from the names of request and response.
-    pub function_id: Option<FunctionId>,
-    #[debug(skip)]
-    types: PhantomData<fn(Req) -> Result<Res, E>>,
-}
-
-impl<Req, Res, E> FunctionDef<Req, Res, E> {
-    /// The function that is named by its types.
-    #[must_use]
-    pub const fn new() -> Self {
-        Self { function_id: None, types: PhantomData }
-    }
-
-    /// The function of this name.
-    #[must_use]
-    pub const fn with_function_id(self, function_id: FunctionId) -> Self {
-        Self { function_id: Some(function_id), types: PhantomData }
-    }
-}
-
-impl<Req, Res, E> Copy for FunctionDef<Req, Res, E> {}
-
-impl<Req, Res, E> Clone for FunctionDef<Req, Res, E> {
-    fn clone(&self) -> Self {
-        *self
-    }
-}
-
-impl<Req, Res, E> Default for FunctionDef<Req, Res, E> {
-    fn default() -> Self {
-        Self::new()
-    }
-}
-
-impl<Req, Res, E> PartialEq for FunctionDef<Req, Res, E> {
-    fn eq(&self, other: &Self) -> bool {
-        self.function_id == other.function_id
-    }
-}
-
-impl<Req, Res, E> Eq for FunctionDef<Req, Res, E> {}
-
-impl<Req, Res, E> Hash for FunctionDef<Req, Res, E> {
-    fn hash<H: Hasher>(&self, state: &mut H) {
-        self.function_id.hash(state);
-    }
-}
+use crate::{id::UniqueId, network::Network, schema::Sent, schema::released_type_name};
 
 /// A function with a state of its own, written as a type: an alternative to closures and to
 /// `#[mosaik::function]`.
@@ -129,11 +66,3 @@ pub trait FunctionCaller {
     #[doc(hidden)]
     const __CONCURRENCY: Option<usize> = None;
 }
-
-/// The handler type of a function.
-#[doc(hidden)]
-pub type HandlerOf<F> = <F as FunctionHandler>::Handler;
-
-/// The caller type of a function.
-#[doc(hidden)]
-pub type CallerOf<F> = <F as FunctionCaller>::Caller;

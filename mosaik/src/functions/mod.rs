@@ -56,7 +56,7 @@ pub use self::{
     caller::{Caller, Responses},
     config::{Config, ConfigBuilder, ConfigBuilderError},
     context::{CallContext, ItemId},
-    def::{CallerOf, Function, FunctionCaller, FunctionDef, FunctionHandler, HandlerOf},
+    def::{Function, FunctionCaller, FunctionHandler},
     error::{CallError, ErrorText},
     handler::Handler,
     protocol::{Response, Streamed},
@@ -194,28 +194,10 @@ impl Functions {
         handler::Builder::new(self, None)
     }
 
-    /// Begins to build a handler of this function.
-    #[doc(hidden)]
-    pub fn handler_of<Req, Res, E>(
-        &self,
-        function: FunctionDef<Req, Res, E>,
-    ) -> handler::Builder<'_, Req, Res, E> {
-        handler::Builder::new(self, function.function_id)
-    }
-
     /// Begins to build a caller of a function that takes `Req` and returns `Res` or its own error
     /// `E`. If it responds with a stream, `Res` is [`Streamed`].
     pub fn caller<Req, Res, E>(&self) -> caller::Builder<'_, Req, Res, E> {
         caller::Builder::new(self, None)
-    }
-
-    /// Begins to build a caller of this function.
-    #[doc(hidden)]
-    pub fn caller_of<Req, Res, E>(
-        &self,
-        function: FunctionDef<Req, Res, E>,
-    ) -> caller::Builder<'_, Req, Res, E> {
-        caller::Builder::new(self, function.function_id)
     }
 
     /// Begins to build a caller of a function that is [written as a type](Function).

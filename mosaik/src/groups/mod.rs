@@ -7,8 +7,7 @@
 //! of a leader.
 //!
 //! The guide describes [groups](crate::guide::groups), and what each [quorum](crate::guide::quorums)
-//! promises. Most programs begin at [`Network::join`](crate::Network::join), and need only the names below. Those
-//! of the submodules can also be imported from here.
+//! promises. Most programs begin at [`Network::join`](crate::Network::join).
 
 pub(crate) mod commands;
 pub(crate) mod compat;
@@ -31,23 +30,6 @@ pub(crate) use self::replica::encoding::{
     run::{EncodedRun, RunBuilder},
     session_id::SessionId,
 };
-pub use self::{
-    handles::{
-        client::Client,
-        error::{CommandError, QueryError},
-        group::Group,
-        link::{ClientOf, GroupReaderOf},
-        reader::GroupReader,
-        timeout::WithTimeout,
-    },
-    replica::{machine::ApplyContext, outbox::Outbox},
-    types::{
-        config::{Quorum, Storage},
-        key::GroupKey,
-    },
-};
-// The documentation shows these in the modules below.
-#[doc(hidden)]
 pub use self::{
     commands::scrub::{KeptResponses, ScrubReport},
     consensus::bonds::{Bond, Bonds},
@@ -76,8 +58,9 @@ pub use self::{
         config::GroupConfig,
         format::{HoldReason, NotYet, UpgradeHold, UpgradeStatus},
         machine::{
-            Command, CommandRng, Migration, NoOp, Query, QueryResult, Response, StateMachine,
-            StateMachineMessage, decode_state, digest_state, encode_state,
+            Command, CommandRng, Migration, NoOp, Overwrite, Query, QueryResult, Response,
+            SnapshotReader, SnapshotWriter, StateMachine, StateMachineMessage, decode_state,
+            digest_state, encode_state,
         },
         outbox::{Keep, Offset, ParseOffsetError},
         replay::{ChangedCommand, DropReason, DroppedCalls},
@@ -91,7 +74,7 @@ pub use self::{
             Config, ConfigBuilder, ConfigBuilderError, ConsensusConfig, ConsensusConfigBuilder,
             ConsensusConfigBuilderError, Consistency, OnRivals, Upgrade,
         },
-        error::{Error, OnceError, OperateError, backup::BackupError, storage::StorageError},
+        error::{OnceError, OperateError, backup::BackupError, storage::StorageError},
         index::{Cursor, Index, IndexRange, Term},
         preference::LeadershipPreference,
     },
@@ -130,88 +113,19 @@ pub(crate) use self::{
         log_end::LogEndTracker,
     },
 };
+pub use self::{
+    handles::{
+        client::Client,
+        error::{CommandError, QueryError},
+        group::Group,
+        link::{ClientOf, GroupReaderOf},
+        reader::GroupReader,
+        timeout::WithTimeout,
+    },
+    replica::{machine::ApplyContext, outbox::Outbox},
+    types::{
+        config::{Quorum, Storage},
+        key::GroupKey,
+    },
+};
 pub use crate::{id::GroupId, util::watching::Watching};
-
-/// The ways to open a group with a key or options of your own, and their settings.
-pub mod opening {
-    pub use super::{
-        handles::{
-            builder::{GroupBuilder, JoinError},
-            groups::Groups,
-            link::{Configure, Connect, Observe},
-        },
-        replica::config::GroupConfig,
-        types::{
-            config::{
-                Config, ConfigBuilder, ConfigBuilderError, ConsensusConfig, ConsensusConfigBuilder,
-                ConsensusConfigBuilderError, OnRivals, Upgrade,
-            },
-            preference::LeadershipPreference,
-        },
-    };
-}
-
-/// The keys, results and detailed errors of commands and queries.
-pub mod calling {
-    pub use super::{
-        handles::{
-            link::{GroupLink, QueryLink, WithKey},
-            pending::Pending,
-            reader::ReaderError,
-        },
-        member::{
-            calls::{OnceKey, RequestRefusal},
-            committed::{Committed, CommittedMany, QueryResultAt},
-        },
-        replica::format::NotYet,
-        services::clients::GroupHistory,
-        types::{
-            config::Consistency,
-            error::OnceError,
-            index::{Cursor, Index, IndexRange, Term},
-        },
-    };
-}
-
-/// The readers of an [`Outbox`], and its limits.
-pub mod subscribing {
-    pub use super::{
-        replica::outbox::{Keep, Offset, ParseOffsetError},
-        services::outbox::{Delivery, OutboxError, OutboxHandle, Subscription},
-    };
-}
-
-/// A member's conditions, events and reports, and the errors of operating it.
-pub mod monitoring {
-    pub use super::{
-        commands::scrub::{KeptResponses, ScrubReport},
-        consensus::bonds::{Bond, Bonds},
-        handles::group::{FencingToken, GroupMembers},
-        health::{
-            event::{GroupEvent, LeaveReason, MembershipReason},
-            size::StateReport,
-            status::{FailureCause, GroupFailure},
-        },
-        member::{
-            condition::MemberRefusal,
-            results::ResultsReport,
-            time::TimeReport,
-            when::{CursorWatcher, Position, When},
-        },
-        replica::{
-            format::{HoldReason, UpgradeHold, UpgradeStatus},
-            machine::Overwrite,
-            replay::{ChangedCommand, DropReason, DroppedCalls},
-        },
-        types::error::{Error, OperateError, backup::BackupError, storage::StorageError},
-    };
-}
-
-/// State machines that are written without `#[group_state]`.
-pub mod state_machines {
-    pub use super::replica::machine::{
-        Command, CommandRng, Migration, NoOp, Query, QueryResult, Response, SnapshotReader,
-        SnapshotWriter, StateMachine, StateMachineMessage, decode_state, digest_state,
-        encode_state,
-    };
-}

@@ -138,10 +138,6 @@ pub enum Error {
     },
 }
 
-/// The name of the error type in mosaik 0.4.
-#[doc(hidden)]
-pub type NetworkError = Error;
-
 /// Returns advice to append to a data directory error.
 fn advice(reason: &io::Error) -> &'static str {
     match reason.kind() {

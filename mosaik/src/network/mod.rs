@@ -6,8 +6,7 @@ pub(crate) mod build_id;
 mod builder;
 mod confidential;
 mod config;
-#[doc(hidden)]
-pub mod error;
+pub(crate) mod error;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod goodbye;
@@ -32,8 +31,6 @@ use std::{fmt, sync::Arc};
 
 pub use iroh::RelayMode;
 
-#[doc(hidden)]
-pub use self::error::NetworkError;
 #[cfg(feature = "cli")]
 pub(crate) use self::identity::defect_of_key;
 pub(crate) use self::simulated::SimulatedNode;

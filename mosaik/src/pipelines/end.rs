@@ -108,12 +108,10 @@ impl<Arg: Send + 'static, Ret: Send + 'static> End<Arg, Ret> {
 fn failure_of<M: StateMachine>(item: &Item, error: &CommandError<M>) -> ItemFailure {
     use CommandError::*;
 
-    #[expect(deprecated)]
     let is_in_doubt = match error {
         Timeout(_) | Lagging { .. } | Lost | GroupTerminated | Undecodable { .. } => true,
         Offline(_)
         | Panicked { .. }
-        | Skipped { .. }
         | TooLarge { .. }
         | TooMany { .. }
         | NoCommands

@@ -32,19 +32,19 @@ use crate::{
     console::{Console, ConsoleError},
     discovery,
     groups::{Encryption, StorageError},
-    network::{self, NetworkBuilder, NetworkError, Roles},
+    network::{self, Error as NetworkError, NetworkBuilder, Roles},
 };
 
 /// Returns the id of the `#[group_state]` with this key and name, outside of a trust zone.
 #[must_use]
 pub fn group_id(key: crate::UniqueId, name: &str) -> crate::GroupId {
-    crate::GroupKey::new(key).group_id(&name.into())
+    crate::groups::GroupKey::new(key).group_id(&name.into())
 }
 
 /// Returns the id of a sharded service.
 #[must_use]
 pub fn service_id(key: crate::UniqueId, name: &str) -> crate::UniqueId {
-    crate::shards::service_id(&crate::GroupKey::new(key), &name.into())
+    crate::shards::service_id(&crate::groups::GroupKey::new(key), &name.into())
 }
 
 /// The reader of files and variables.

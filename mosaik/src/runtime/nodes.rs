@@ -10,7 +10,7 @@ use futures::{
 use tokio::time::timeout_at;
 
 use super::settings::{Folder, ProgramSettings};
-use crate::{Network, network::NetworkError};
+use crate::{Network, network::Error as NetworkError};
 
 /// A node failed to start. The nodes started before it have been shut down.
 #[derive(Debug, thiserror::Error)]

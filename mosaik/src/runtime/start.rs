@@ -19,7 +19,7 @@ use super::{
     settings::{ProgramSettings, SettingsError, unknown_variables},
     signals::Signals,
 };
-use crate::{Network, network::NetworkError};
+use crate::{Network, network::Error as NetworkError};
 
 /// The time that shutdown waits for blocked threads, such as one reading input, before it abandons
 /// them.

@@ -71,16 +71,6 @@ impl From<PostcardError> for EncodeError {
     }
 }
 
-/// For a hand-written encoding that uses postcard 1.
-impl From<postcard_1::Error> for EncodeError {
-    fn from(error: postcard_1::Error) -> Self {
-        match error {
-            postcard_1::Error::SerializeSeqLengthUnknown => Self::LengthUnknown,
-            _ => Self::Refused,
-        }
-    }
-}
-
 /// Encodes a serde value in postcard's format.
 pub fn encode<T: Serialize + ?Sized>(value: &T) -> Result<Bytes, EncodeError> {
     let mut buf = BytesMut::new();

@@ -4,7 +4,6 @@ use bytes::Bytes;
 
 use super::{
     consumer::{conversion::ItemConverter, position::ConsumerPosition},
-    criteria::Criteria,
     frames::{self, DataFrame, FrameMark, Splitter},
     protocol::{
         self, ConsumerMessage, From, ProducerMessage, StreamOffset, StreamTypeMismatch, Subscribe,
@@ -23,7 +22,6 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         version: VERSION,
         stream: id,
         fingerprint,
-        criteria: Criteria::default(),
         slot,
         consumer: 7,
         from,

@@ -46,7 +46,6 @@ mod absence;
 mod codec;
 mod config;
 pub mod consumer;
-mod criteria;
 pub(crate) mod declared;
 mod def;
 mod error;
@@ -83,11 +82,8 @@ pub use self::{
     codec::CodecError,
     config::{BackoffFactory, Config, ConfigBuilder, ConfigBuilderError},
     consumer::Consumer,
-    criteria::Criteria,
     declared::{DeclaredConsumer, DeclaredProducer},
-    def::{
-        ConsumerDef, ConsumerOf, ProducerDef, ProducerOf, StreamConsumer, StreamDef, StreamProducer,
-    },
+    def::{StreamConsumer, StreamProducer},
     error::SubscribeError,
     producer::Producer,
     status::{ChannelConditions, ChannelInfo, State, Stats, When},
@@ -210,15 +206,6 @@ impl Streams {
         S::__producer_builder(self)
     }
 
-    /// Begins to build the producer of a stream that was defined elsewhere.
-    #[doc(hidden)]
-    pub fn producer_of<D: Datum>(
-        &self,
-        stream: StreamDef<D>,
-    ) -> producer::Builder<'_, D, producer::Named<D>> {
-        producer::Builder::new(self).of_datum(stream.stream_id)
-    }
-
     /// Consumes the stream of a type; see [`Streams::consumer`] for options.
     #[must_use]
     pub fn consume<D: Datum>(&self) -> Consumer<D> {
@@ -233,15 +220,6 @@ impl Streams {
     /// Like [`Streams::producer_for`], for a consumer.
     pub fn consumer_for<S: DeclaredConsumer>(&self) -> S::ConsumerBuilder<'_> {
         S::__consumer_builder(self)
-    }
-
-    /// Begins to build the consumer of a stream that was defined elsewhere.
-    #[doc(hidden)]
-    pub fn consumer_of<D: Datum>(
-        &self,
-        stream: StreamDef<D>,
-    ) -> consumer::Builder<'_, D, consumer::Named<D>> {
-        consumer::Builder::new(self).of_datum(stream.stream_id)
     }
 
     /// Ends all producers and waits until their consumers have received what was sent, or hold it

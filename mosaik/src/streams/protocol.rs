@@ -13,7 +13,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
-use super::criteria::Criteria;
 use crate::{
     id::{StreamId, UniqueId},
     schema::{self, Fingerprint, Schema, evolution::Layout},
@@ -58,7 +57,6 @@ pub(super) struct Subscribe {
     pub(super) stream: StreamId,
     /// The fingerprint of the consumer's type; `None` for an opaque encoding.
     pub(super) fingerprint: Option<Fingerprint>,
-    pub(super) criteria: Criteria,
     /// The slot on the bulk lane on which the data are expected.
     pub(super) slot: u64,
     /// Distinguishes this consumer from others on the same node.
@@ -211,7 +209,6 @@ mod tests {
             version: VERSION,
             stream: StreamId::from("a stream"),
             fingerprint: Some(StreamId::from("a type")),
-            criteria: Criteria::default(),
             slot: u64::MAX,
             consumer: u64::MAX,
             from: From::At(StreamOffset { epoch: u64::MAX, next: u64::MAX }),

@@ -12,11 +12,10 @@ use std::{
 
 use tokio::{sync::watch, time::Instant};
 
-use super::Criteria;
 pub use crate::eligibility::{Conditions as ChannelConditions, When};
 use crate::{
     discovery::PeerEntry,
-    id::{Digest, PeerId, StreamId},
+    id::{PeerId, StreamId},
     util::fmt::Short,
 };
 
@@ -100,17 +99,12 @@ pub struct ChannelInfo {
     state: watch::Receiver<State>,
 }
 
-/// Channels by a key of one's own, such as [`ChannelInfo::stream_id`]. Copies are cheap.
-#[doc(hidden)]
-pub type ActiveChannelsMap = imbl::HashMap<Digest, ChannelInfo>;
-
 /// The identity and counters of a channel, used at both ends.
 #[derive(Debug)]
 pub(super) struct Channel {
     pub(super) stream: StreamId,
     /// The stream's name in logs.
     pub(super) name: Arc<str>,
-    pub(super) criteria: Criteria,
     pub(super) producer: PeerId,
     pub(super) consumer: PeerId,
     pub(super) stats: Stats,
@@ -131,12 +125,6 @@ impl ChannelInfo {
     #[must_use]
     pub fn stream_id(&self) -> &StreamId {
         &self.channel.stream
-    }
-
-    #[doc(hidden)]
-    #[must_use]
-    pub fn criteria(&self) -> &Criteria {
-        &self.channel.criteria
     }
 
     /// The sending end.

@@ -51,13 +51,12 @@ const FULL: Class =
 
 fn of_command<M: StateMachine>(error: &CommandError<M>) -> Class {
     use CommandError::*;
-    #[expect(deprecated)]
     match error {
         // During a rollout, a later attempt or another node has the group's types.
         Offline(_) | NotYet(..) | Outdated(..) => UNAVAILABLE,
         Timeout(_) | Lagging { .. } | Lost | GroupTerminated => UNKNOWN,
         TooLarge { .. } | TooMany { .. } => TOO_LARGE,
-        Panicked { .. } | Skipped { .. } | NoCommands | Encoding(..) | Rejected { .. } => DEFECT,
+        Panicked { .. } | NoCommands | Encoding(..) | Rejected { .. } => DEFECT,
         Undecodable { .. } => NO_RESULT,
         Refused(_, refusal) => of_refusal(*refusal),
         Once(_, error) => of_key(*error),

@@ -1,7 +1,5 @@
 //! Priority queues with a bound.
 
-#![expect(deprecated, reason = "the released `compare_exchange` keeps working")]
-
 use mosaik::{
     Network,
     collections::{
@@ -107,7 +105,7 @@ async fn updates_never_evict(nodes: [Network; 4]) {
     done(one.update_priority(&key("c"), 0)).await;
     done(two.update_value(&key("b"), 8)).await;
     done(one.update_priority(&key("x"), 100)).await;
-    let version = done(two.compare_exchange_value(&key("a"), 5, Some(6))).await;
+    let version = done(two.try_exchange_value(&key("a"), 5, Some(6))).await.0;
     let late = late().await;
     everywhere!(version, [one, two, reader, late], |queue: &dyn Reads| {
         assert_eq!(queue.keys(), "cba");

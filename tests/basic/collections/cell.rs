@@ -1,7 +1,5 @@
 //! Cells.
 
-#![expect(deprecated, reason = "the released `compare_exchange` keeps working")]
-
 use mosaik::{
     Network,
     collections::{Cell, CellChange, CellReader, CellWriter, CollectionFromDef, Error},
@@ -87,17 +85,17 @@ async fn writes_return_the_previous_value(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn compare_exchange_fills_replaces_and_empties(nodes: [Network; 4]) {
+async fn exchange_fills_replaces_and_empties(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Limit, "exchange");
-    let version = done(one.compare_exchange(None, Some(1))).await;
+    let version = done(one.try_exchange(None, Some(1))).await.0;
     everywhere!(version, [one, two, reader], |cell: &dyn Reads| {
         assert_eq!(cell.value(), Some(1));
     });
-    let version = done(two.compare_exchange(Some(1), Some(2))).await;
+    let version = done(two.try_exchange(Some(1), Some(2))).await.0;
     everywhere!(version, [one, two, reader], |cell: &dyn Reads| {
         assert_eq!(cell.value(), Some(2));
     });
-    let version = done(one.compare_exchange(Some(2), None)).await;
+    let version = done(one.try_exchange(Some(2), None)).await.0;
     let late = late().await;
     everywhere!(version, [one, two, reader, late], |cell: &dyn Reads| {
         assert_eq!(cell.value(), None);
@@ -125,11 +123,11 @@ async fn compare_and_set_fails_on_mismatch([node]: [Network; 1]) {
 #[mosaik::network_test(sim, seed = 1)]
 async fn exchange_that_does_not_match_changes_nothing(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Limit, "mismatch");
-    let first = done(one.compare_exchange(Some(1), Some(2))).await;
+    let first = done(one.try_exchange(Some(1), Some(2))).await.0;
     assert_eq!(one.value(), None);
     done(two.write(5)).await;
-    let second = done(one.compare_exchange(None, Some(6))).await;
-    let third = done(two.compare_exchange(Some(4), None)).await;
+    let second = done(one.try_exchange(None, Some(6))).await.0;
+    let third = done(two.try_exchange(Some(4), None)).await.0;
     assert!(first < second && second < third, "they are writes");
     let late = late().await;
     everywhere!(third, [one, two, reader, late], |cell: &dyn Reads| {
@@ -202,11 +200,11 @@ async fn changes_are_reported_in_order_with_versions(nodes: [Network; 2]) {
     let mut expected = vec![(done(writer.write(1)).await, written(1, None))];
     // Also if it is equal.
     expected.push((done(writer.write(1)).await, written(1, Some(1))));
-    done(writer.compare_exchange(None, Some(7))).await;
-    expected.push((done(writer.compare_exchange(Some(1), Some(2))).await, written(2, Some(1))));
+    done(writer.try_exchange(None, Some(7))).await;
+    expected.push((done(writer.try_exchange(Some(1), Some(2))).await.0, written(2, Some(1))));
     expected.push((done(writer.clear()).await, CellChange::Cleared { before: 2 }));
-    expected.push((done(writer.compare_exchange(None, Some(3))).await, written(3, None)));
-    let gone = done(writer.compare_exchange(Some(3), None)).await;
+    expected.push((done(writer.try_exchange(None, Some(3))).await.0, written(3, None)));
+    let gone = done(writer.try_exchange(Some(3), None)).await.0;
     expected.push((gone, CellChange::Cleared { before: 3 }));
     for (version, change) in expected.clone() {
         let reported = within(secs(5), "a change", changes.next()).await.unwrap().unwrap();
@@ -261,7 +259,7 @@ async fn failed_write_returns_its_input(nodes: [Network; 2]) {
     assert_eq!(refused, Err(Error::Offline(1)));
     assert_eq!(lonely.write_and_get(2).await, Err(Error::Offline(2)));
     assert_eq!(lonely.clear().await, Err(Error::Offline(())));
-    let refused = lonely.compare_exchange(None, Some(3)).await;
+    let refused = lonely.try_exchange(None, Some(3)).await;
     assert_eq!(refused, Err(Error::Offline((None, Some(3)))));
     assert_eq!(lonely.update(|_| Some(1)).await, Err(Error::Offline(())));
 }

@@ -1,14 +1,10 @@
 //! Behaviour common to all collections: awaitable conditions, refusals and admission.
 
-#![expect(deprecated, reason = "the released `compare_exchange` keeps working")]
-
 use std::collections::HashMap;
 
 use mosaik::{
     Bytes, Network,
-    collections::{
-        Cell, CollectionConfig, Error, Map, Once, PriorityQueue, Set, Vec as List, Version,
-    },
+    collections::{Cell, Error, Map, Once, PriorityQueue, Set, Vec as List, Version},
     futures::{
         FutureExt, StreamExt,
         future::{BoxFuture, join_all},
@@ -85,7 +81,7 @@ async fn every_failed_write_returns_its_input(nodes: [Network; 1]) {
         refused(map.insert_and_get(1, 2), (1, 2)),
         refused(map.insert_for(1, 2, second), (1, 2)),
         refused(map.insert_while_member(1, 2), (1, 2)),
-        refused(map.compare_exchange(1, None, Some(2)), (1, None, Some(2))),
+        refused(map.try_exchange(1, None, Some(2)), (1, None, Some(2))),
         refused(map.remove(&1), 1),
         refused(map.remove_and_get(&1), 1),
         refused(map.remove_many([1, 2]), vec![1, 2]),
@@ -104,7 +100,7 @@ async fn every_failed_write_returns_its_input(nodes: [Network; 1]) {
         refused(set.clear(), ()),
         refused(jobs.extend([(1, 2, 3)]), vec![(1, 2, 3)]),
         refused(jobs.update_value(&2, 3), 2),
-        refused(jobs.compare_exchange_value(&2, 3, None), 2),
+        refused(jobs.try_exchange_value(&2, 3, None), 2),
         refused(jobs.remove(&2), 2),
         refused(jobs.remove_and_get(&2), 2),
         refused(jobs.remove_keys([2, 3]), vec![2, 3]),
@@ -165,7 +161,7 @@ async fn unencodable_value_is_returned(nodes: [Network; 1]) {
     assert_eq!(unencoded(set.insert(BAD)).await, BAD);
     assert_eq!(unencoded(set.remove_many([BAD])).await, [BAD]);
     assert_eq!(unencoded(cell.write(BAD)).await, BAD);
-    assert_eq!(unencoded(cell.compare_exchange(Some(BAD), None)).await, (Some(BAD), None));
+    assert_eq!(unencoded(cell.try_exchange(Some(BAD), None)).await, (Some(BAD), None));
     assert_eq!(unencoded(once.write(BAD)).await, BAD);
     assert_eq!(unencoded(jobs.insert(BAD, good, good)).await, (BAD, good, good));
     assert_eq!(unencoded(jobs.update_priority(&good, BAD)).await, good);
@@ -267,21 +263,6 @@ async fn collection_ends_with_its_network(nodes: [Network; 2]) {
     })
     .await;
     assert_eq!((there.len(), map.len()), (2, 1));
-}
-
-#[mosaik::network_test(sim, seed = 1)]
-async fn legacy_sync_options_do_not_affect_identity(nodes: [Network; 2]) {
-    #[expect(deprecated)]
-    let sync = mosaik::collections::SyncConfig::default();
-    let sync = sync.with_fetch_batch_size(1).with_snapshot_ttl(secs(1));
-    let sync = sync.with_snapshot_request_timeout(secs(1)).with_fetch_timeout(secs(1));
-    #[expect(deprecated)]
-    let writer = Scores::new_with_config(&nodes[0], "sync", config().with_sync(sync.clone()));
-    let reader = Scores::reader_with_config(&nodes[1], "sync", config());
-    let version = done(writer.insert(1, 2)).await;
-    reach(reader.when(), version).await;
-    assert_eq!((reader.group_id(), reader.get(&1)), (writer.group_id(), Some(2)));
-    let _: CollectionConfig = sync.into();
 }
 
 const DOOR: mosaik::UniqueId = mosaik::unique_id!("tests.collections.door");

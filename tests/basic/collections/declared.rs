@@ -3,8 +3,8 @@
 use mosaik::{
     Network, collection,
     collections::{
-        CollectionConfig, CollectionDef, CollectionReader, CollectionWriter, Map, ReaderDef,
-        ReaderOf, StoreId, WriterDef, WriterOf,
+        CollectionDef, CollectionReader, CollectionWriter, Map, ReaderDef, ReaderOf, StoreId,
+        WriterDef, WriterOf,
     },
     unique_id,
 };
@@ -66,6 +66,4 @@ async fn reader_and_writer_visibility_can_differ(nodes: [Network; 2]) {
     let reader = Written::<u8>::reader(&nodes[1]);
     reach(reader.when(), version).await;
     assert_eq!(reader.read(), Some(3));
-    #[expect(deprecated)]
-    let _: CollectionConfig = mosaik::collections::SyncConfig::default().into();
 }

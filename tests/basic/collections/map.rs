@@ -1,7 +1,5 @@
 //! Maps.
 
-#![expect(deprecated, reason = "the released `compare_exchange` keeps working")]
-
 use std::time::Duration;
 
 use mosaik::{
@@ -136,21 +134,21 @@ async fn writes_return_the_previous_value(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn compare_exchange_inserts_replaces_and_removes(nodes: [Network; 4]) {
+async fn exchange_inserts_replaces_and_removes(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Scores, "exchange");
     let a = || key("a");
     assert!(done(one.try_exchange(a(), None, Some(1))).await.1, "inserts what is absent");
     assert!(!done(two.try_exchange(a(), None, Some(2))).await.1, "it is there now");
     assert!(!done(two.try_exchange(a(), Some(7), Some(2))).await.1, "it has another value");
     assert!(done(two.try_exchange(a(), Some(1), Some(2))).await.1, "replaces");
-    let version = done(one.compare_exchange(a(), Some(1), None)).await;
+    let version = done(one.try_exchange(a(), Some(1), None)).await.0;
     everywhere!(version, [one, two, reader], |map: &dyn Reads| {
         assert_eq!(map.all(), [(key("a"), 2)]);
     });
     assert!(done(one.try_exchange(a(), Some(2), None)).await.1, "removes");
     assert!(done(one.try_exchange(a(), None, None)).await.1, "nothing is nothing");
     assert!(!done(one.try_exchange(a(), Some(2), None)).await.1, "nothing to remove");
-    let version = done(two.compare_exchange(a(), None, Some(5))).await;
+    let version = done(two.try_exchange(a(), None, Some(5))).await.0;
     let late = late().await;
     everywhere!(version, [one, two, reader, late], |map: &dyn Reads| {
         assert_eq!(map.all(), [(key("a"), 5)]);

@@ -1,7 +1,5 @@
 //! Priority queues without a bound.
 
-#![expect(deprecated, reason = "the released `compare_exchange` keeps working")]
-
 use std::ops::{Bound, RangeBounds};
 
 use mosaik::{
@@ -201,7 +199,7 @@ async fn value_is_updated(nodes: [Network; 4]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn compare_exchange_replaces_and_removes(nodes: [Network; 4]) {
+async fn exchange_replaces_and_removes(nodes: [Network; 4]) {
     let (one, two, reader, late) = four!(nodes, Jobs, "exchange");
     let (a, b) = (key("a"), key("b"));
     done(one.extend([job(1, "a", 1), job(1, "b", 2)])).await;
@@ -209,7 +207,7 @@ async fn compare_exchange_replaces_and_removes(nodes: [Network; 4]) {
     assert!(!done(one.try_exchange_value(&a, 1, Some(6))).await.1, "it has another value");
     assert!(!done(one.try_exchange_value(&key("x"), 1, Some(6))).await.1, "it is not there");
     assert!(!done(one.try_exchange_value(&b, 7, None)).await.1, "nor is it removed");
-    let version = done(one.compare_exchange_value(&a, 9, None)).await;
+    let version = done(one.try_exchange_value(&a, 9, None)).await.0;
     let late = late().await;
     everywhere!(version, [one, two, reader, late], |queue: &dyn Reads| {
         // Priority and place are kept.
@@ -217,7 +215,7 @@ async fn compare_exchange_replaces_and_removes(nodes: [Network; 4]) {
     });
     assert!(done(two.try_exchange_value(&b, 2, None)).await.1, "removes");
     assert!(!done(two.try_exchange_value(&b, 2, None)).await.1, "it is gone");
-    let version = done(one.compare_exchange_value(&a, 5, Some(6))).await;
+    let version = done(one.try_exchange_value(&a, 5, Some(6))).await.0;
     everywhere!(version, [one, two, reader, late], |queue: &dyn Reads| {
         assert_eq!(queue.all(), [job(1, "a", 6)]);
     });
@@ -403,8 +401,8 @@ async fn changes_are_reported_in_order_with_versions(nodes: [Network; 2]) {
     let third = done(writer.update_priority(&key("a"), 4)).await;
     let fourth = done(writer.update_value(&key("a"), 5)).await;
     done(writer.update_value(&key("x"), 5)).await;
-    let fifth = done(writer.compare_exchange_value(&key("a"), 5, Some(6))).await;
-    done(writer.compare_exchange_value(&key("a"), 5, None)).await;
+    let fifth = done(writer.try_exchange_value(&key("a"), 5, Some(6))).await.0;
+    done(writer.try_exchange_value(&key("a"), 5, None)).await;
     let sixth = done(writer.pop_max_and_get()).await.0;
     let seventh = done(writer.remove_range(2..3)).await;
     done(writer.clear()).await;

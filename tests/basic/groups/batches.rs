@@ -2,11 +2,11 @@
 //! are sent.
 
 use mosaik::{
-    Bytes, Group, GroupKey, Network, UniqueId,
+    Bytes, Group, Network, UniqueId,
     futures::future::join_all,
     groups::{
-        ApplyContext, CommandError, ConsensusConfig, Index, Quorum, StateMachine, decode_state,
-        encode_state,
+        ApplyContext, CommandError, ConsensusConfig, GroupKey, Index, Quorum, StateMachine,
+        decode_state, encode_state,
     },
     primitives::encoding::{DecodeError, EncodeError},
 };

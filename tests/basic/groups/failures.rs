@@ -12,8 +12,8 @@ use mosaik::{
     Bytes, Network, UniqueId,
     futures::FutureExt,
     groups::{
-        ApplyContext, CommandError, ConsensusConfig, Consistency, Error, Group, GroupEvent,
-        GroupKey, Index, Quorum, StateMachine, decode_state, encode_state,
+        ApplyContext, CommandError, ConsensusConfig, Consistency, Group, GroupEvent, GroupKey,
+        Index, Quorum, StateMachine, decode_state, encode_state,
     },
     primitives::encoding::{DecodeError, EncodeError},
 };
@@ -44,9 +44,6 @@ async fn command_that_panics_is_skipped_and_the_group_stays_online(nodes: [Netwo
         let all: Vec<_> = std::iter::from_fn(|| events.try_recv().ok()).collect();
         assert_eq!(all, [GroupEvent::Skipped { index: Index(2) }]);
     }
-    #[expect(deprecated, reason = "released programs call it")]
-    let skipped = other.skip(Index(2)).await;
-    assert_eq!(skipped, Err(Error::NotLeader));
 }
 
 #[mosaik::network_test(sim, seed = 1)]

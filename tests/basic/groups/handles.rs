@@ -3,11 +3,13 @@
 use std::fmt::Debug;
 
 use mosaik::{
-    Bytes, Consistency, Group, GroupKey, Network, Strong, Tag, UniqueId, Weak,
+    Bytes, Group, Network, Tag, UniqueId,
     futures::FutureExt,
     groups::{
-        ApplyContext, CommandError, ConsensusConfig, Error, JoinError, QueryError, Quorum,
-        StateMachine, decode_state, encode_state,
+        ApplyContext, CommandError, ConsensusConfig,
+        Consistency::{self, Strong, Weak},
+        GroupKey, JoinError, OperateError, QueryError, Quorum, StateMachine, decode_state,
+        encode_state,
     },
     primitives::encoding::{DecodeError, EncodeError},
     tickets::{Expiration, TicketValidator},
@@ -109,8 +111,8 @@ async fn is_over(group: &Group<Counter>) {
     }
     let executed = group.execute(1).await;
     assert!(matches!(executed, Err(CommandError::GroupTerminated)), "{executed:?}");
-    assert_eq!(group.step_down().await, Err(Error::GroupTerminated));
-    assert_eq!(group.leave().await, Err(Error::GroupTerminated));
+    assert_eq!(group.step_down().await, Err(OperateError::GroupTerminated));
+    assert_eq!(group.leave().await, Err(OperateError::GroupTerminated));
     assert!(group.when().offline().now_or_never().is_some());
     assert!(group.when().is_follower().now_or_never().is_some());
     assert_eq!(group.leader(), None);
@@ -191,7 +193,7 @@ async fn leave_reports_a_missing_acknowledgement(nodes: [Network; 3]) {
     nodes.crash(leader);
     // Of the leader that it knows, or of nobody.
     let left = within(secs(5), "the departure", groups[others[0]].leave()).await;
-    assert_eq!(left, Err(Error::Timeout));
+    assert_eq!(left, Err(OperateError::Timeout));
 }
 
 #[mosaik::network_test(sim, seed = 1)]

@@ -7,7 +7,9 @@ use std::{
 
 use mosaik::{
     Network, SecretKey,
-    groups::{Error, FencingToken, Group, GroupEvent, LeaveReason, MembershipReason, Quorum},
+    groups::{
+        FencingToken, Group, GroupEvent, LeaveReason, MembershipReason, OperateError, Quorum,
+    },
 };
 use mosaik_tests::{
     Counter, eventually,
@@ -24,7 +26,7 @@ async fn step_down_returns_once_another_member_leads(nodes: [Network; 3]) {
     let leader = one_leader(&groups).await;
     let other = (leader + 1) % 3;
     let refused = within(secs(5), "a refusal", groups[other].step_down()).await;
-    assert_eq!(refused, Err(Error::NotLeader));
+    assert_eq!(refused, Err(OperateError::NotLeader));
     within(secs(5), "the transfer", groups[leader].step_down()).await.unwrap();
     assert!(groups[leader].leader().is_some_and(|now| now != ids[leader]));
     let next = one_leader(&groups).await;
@@ -38,7 +40,7 @@ async fn lone_member_cannot_step_down(node: Network) {
     within(secs(20), "its start", group.when().online()).await;
     let me = node.local().id();
     let refused = within(secs(5), "a refusal", group.step_down()).await;
-    assert!(matches!(refused, Err(Error::Unsuitable(peer, _)) if peer == me), "{refused:?}");
+    assert!(matches!(refused, Err(OperateError::Unsuitable(peer, _)) if peer == me), "{refused:?}");
 }
 
 #[mosaik::network_test(sim, seed = 1)]
@@ -54,9 +56,12 @@ async fn leadership_transfers_only_to_the_target(nodes: [Network; 4]) {
     }
     let leader = one_leader(&groups).await;
     let stranger = within(secs(5), "a refusal", groups[leader].transfer_to(ids[3])).await;
-    assert!(matches!(stranger, Err(Error::Unsuitable(peer, _)) if peer == ids[3]), "{stranger:?}");
+    assert!(
+        matches!(stranger, Err(OperateError::Unsuitable(peer, _)) if peer == ids[3]),
+        "{stranger:?}"
+    );
     let other = groups[(leader + 1) % 3].transfer_to(ids[leader]);
-    assert_eq!(within(secs(5), "a refusal", other).await, Err(Error::NotLeader));
+    assert_eq!(within(secs(5), "a refusal", other).await, Err(OperateError::NotLeader));
     assert!(groups[leader].is_leader());
 }
 
@@ -69,7 +74,10 @@ async fn leadership_transfer_to_a_silent_member_fails(nodes: [Network; 3]) {
     nodes.crash(silent);
     // The transfer fails whether the crash is detected before or during it.
     let answer = within(secs(20), "an answer", groups[leader].transfer_to(ids[silent])).await;
-    assert!(matches!(answer, Err(Error::Unsuitable(..) | Error::Timeout)), "{answer:?}");
+    assert!(
+        matches!(answer, Err(OperateError::Unsuitable(..) | OperateError::Timeout)),
+        "{answer:?}"
+    );
     let left: Vec<_> = (0..3).filter(|place| *place != silent).collect();
     let left: Vec<_> = left.into_iter().map(|place| groups[place].clone()).collect();
     one_leader(&left).await;
@@ -85,7 +93,7 @@ async fn evicted_member_rejoins_as_a_new_member(nodes: [Network; 3]) {
     within(secs(5), "a command", groups[leader].execute(1)).await.unwrap();
     let out = (leader + 1) % 3;
     let not_here = within(secs(5), "a refusal", groups[out].evict(ids[leader])).await;
-    assert_eq!(not_here, Err(Error::NotLeader));
+    assert_eq!(not_here, Err(OperateError::NotLeader));
     let mut events = groups[leader].events();
     let mut own = groups[out].events();
     within(secs(5), "it", groups[leader].evict(ids[out])).await.unwrap();
@@ -96,7 +104,7 @@ async fn evicted_member_rejoins_as_a_new_member(nodes: [Network; 3]) {
     let own = within(secs(5), "its command", groups[out].execute(1)).await.unwrap();
     assert_eq!(*own, 2);
     let gone = groups[leader].evict(SecretKey::generate().public());
-    assert!(matches!(within(secs(5), "a refusal", gone).await, Err(Error::Unsuitable(..))));
+    assert!(matches!(within(secs(5), "a refusal", gone).await, Err(OperateError::Unsuitable(..))));
 }
 
 #[mosaik::network_test(sim, seed = 1)]
@@ -177,7 +185,10 @@ async fn voter_needed_for_a_quorum_is_not_evicted(nodes: [Network; 3]) {
     // Until it is missed.
     pass(secs(2)).await;
     let refused = within(secs(5), "a refusal", groups[leader].evict(ids[out])).await;
-    assert!(matches!(refused, Err(Error::Unsuitable(peer, _)) if peer == ids[out]), "{refused:?}");
+    assert!(
+        matches!(refused, Err(OperateError::Unsuitable(peer, _)) if peer == ids[out]),
+        "{refused:?}"
+    );
     assert!(groups[leader].bonds().contains_peer(&ids[out]));
     within(secs(5), "a command", groups[leader].execute(1)).await.unwrap();
 }

@@ -202,7 +202,7 @@ async fn single_member_elastic_groups_merge(nodes: [Network; 4]) {
 
 #[mosaik::network_test(sim, seed = 1)]
 async fn only_a_group_without_a_state_needs_no_quorum(node: mosaik::Network) {
-    let builder = || node.groups().with_key(mosaik::GroupKey::from_secret("key"));
+    let builder = || node.groups().with_key(mosaik::groups::GroupKey::from_secret("key"));
     assert_eq!(builder().try_join().unwrap().config().quorum(), Quorum::Majority);
 
     let counter = || builder().with_state_machine(mosaik_tests::Counter::default());

@@ -98,8 +98,8 @@ pub struct Batch {
 #[mosaik::pipeline(into = Totals::import)]
 async fn import(batch: Batch) -> bool;
 
-fn key() -> mosaik::GroupKey {
-    mosaik::GroupKey::from_secret("totals")
+fn key() -> mosaik::groups::GroupKey {
+    mosaik::groups::GroupKey::from_secret("totals")
 }
 
 async fn feed(network: &Network, topic: &Topic<u64>) -> anyhow::Result<()> {

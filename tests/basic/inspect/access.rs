@@ -2,9 +2,9 @@
 
 use futures::StreamExt;
 use mosaik::{
-    GroupId, GroupKey, Network, PeerId, StoreId,
-    collections::{CollectionConfig, Map},
-    groups::Consistency,
+    GroupId, Network, PeerId,
+    collections::{CollectionConfig, Map, StoreId},
+    groups::{Consistency, GroupKey},
     inspect::{EntryQuery, InspectRefusal, Inspector, TapMode},
     testing::simulate,
     tickets::{Expiration, SharedKey, TrustZone},

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use mosaik::{
-    GroupKey, Network,
+    Network,
     futures::StreamExt,
-    groups::{Connect, Observe, Offset, Outbox},
+    groups::{Connect, GroupKey, Observe, Offset, Outbox},
     inspect::Survey,
     network::Roles,
     testing::{Simulation, simulate},

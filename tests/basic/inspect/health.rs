@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use mosaik::{
-    GroupKey, Network,
+    Network,
     collections::{CollectionConfig, Map},
-    groups::Observe,
+    groups::{GroupKey, Observe},
     inspect::{GroupOverview, GroupStatus, MemberRole, MemberStatus, Survey},
     testing::LinkQuality,
 };

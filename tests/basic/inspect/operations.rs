@@ -4,9 +4,9 @@ use std::sync::Mutex;
 
 use futures::{FutureExt, future::join};
 use mosaik::{
-    Bytes, GroupKey, Network, StoreId,
-    collections::Map,
-    groups::Consistency,
+    Bytes, Network,
+    collections::{Map, StoreId},
+    groups::{Consistency, GroupKey},
     inspect::{BackupProgress, BackupStage, Survey},
     testing::LinkQuality,
 };

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use mosaik::{
-    GroupKey, Network, StreamId,
+    Network, StreamId,
+    groups::GroupKey,
     inspect::{InspectError, MemberRole, NodeReport, Survey},
     primitives::encoding::{decode, encode},
     testing::LinkQuality,

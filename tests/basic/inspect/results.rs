@@ -1,6 +1,6 @@
 //! Builds and results in an overview, and the opening of a closed group.
 
-use mosaik::{GroupKey, Network, inspect::InspectRefusal, testing::Deployments};
+use mosaik::{Network, groups::GroupKey, inspect::InspectRefusal, testing::Deployments};
 use mosaik_tests::{eventually, secs, within};
 use tokio::time::sleep;
 

@@ -1,8 +1,8 @@
 //! Versions of types, as an operator sees and switches them.
 
 use mosaik::{
-    GroupKey, Network, PeerId,
-    groups::HoldReason,
+    Network, PeerId,
+    groups::{GroupKey, HoldReason},
     inspect::{DeclaredTypes, InspectRefusal, UpgradeOverview},
 };
 use mosaik_tests::{node_log::NodeLog, secs, within};

@@ -10,10 +10,7 @@
 
 mod unreadable;
 
-use mosaik::{
-    ConsumerOf, Network, ProducerOf, StreamId, UniqueId, declare::stream, futures::StreamExt, id,
-    tag, unique_id,
-};
+use mosaik::{Network, StreamId, UniqueId, declare::stream, futures::StreamExt, tag, unique_id};
 use mosaik_tests::{nodes, secs, within};
 use serde::{Deserialize, Serialize};
 
@@ -78,8 +75,8 @@ async fn generic_streams_have_an_id_for_each_parameter() {
 #[tokio::test]
 async fn options_of_an_attribute_reach_the_producer() {
     let [a, b] = nodes().await;
-    let producer: ProducerOf<Shape> = within(secs(5), "the pair", async {
-        let _consumer: ConsumerOf<Shape> = Shape::consumer(&b);
+    let producer: mosaik::streams::Producer<Shape> = within(secs(5), "the pair", async {
+        let _consumer: mosaik::streams::Consumer<Shape> = Shape::consumer(&b);
         Shape::online_producer(&a).await
     })
     .await;
@@ -109,11 +106,11 @@ async fn declared_streams_work_and_keep_their_conditions() {
 fn ids_are_the_same_at_compile_time_and_at_run_time() {
     const PRICES: UniqueId = unique_id!("prices");
     assert_eq!(PRICES, UniqueId::from("prices"));
-    assert_eq!(id!("prices"), PRICES);
+    assert_eq!(unique_id!("prices"), PRICES);
     assert_eq!(tag!("prices"), PRICES);
     let hex = "00000000000000000000000000000000000000000000000000000000000000ff";
     assert_eq!(
-        id!("00000000000000000000000000000000000000000000000000000000000000ff"),
+        unique_id!("00000000000000000000000000000000000000000000000000000000000000ff"),
         UniqueId::from(hex)
     );
     assert_eq!(UniqueId::from(hex).to_string(), hex);

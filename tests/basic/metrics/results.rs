@@ -1,6 +1,9 @@
 //! The metrics of a member that differs.
 
-use mosaik::{GroupKey, groups::Quorum, primitives::ShortFmtExt};
+use mosaik::{
+    groups::{GroupKey, Quorum},
+    primitives::ShortFmtExt,
+};
 use mosaik_tests::{Counter, discover_all, eventually, lone, secs, unique_name, within};
 
 use super::{address, exporting, scrape_until};

@@ -3,10 +3,11 @@
 use std::{fs, net::SocketAddr};
 
 use mosaik::{
-    GroupKey, Network, NetworkId, SecretKey,
+    Network, NetworkId, SecretKey,
     collections::Map,
     discovery::{Bootstrap, Config, NodeTicket},
     futures::StreamExt,
+    groups::GroupKey,
     iroh::{EndpointAddr, RelayMode},
     network::{Error, NetworkBuilder, RotatedKeys},
     tickets::{DryRun, SharedKey},

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use iroh::EndpointAddr;
-use mosaik::network::{BindError, NetworkError, TransportConfig, TransportConfigError};
+use mosaik::network::{BindError, Error as NetworkError, TransportConfig, TransportConfigError};
 use mosaik_tests::{lone, secs, unique_name, within};
 
 #[tokio::test]

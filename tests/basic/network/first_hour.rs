@@ -133,7 +133,7 @@ async fn shared_key_admits_every_holder([a, b]: [Network; 2]) {
     b.discovery().add_ticket(other).unwrap();
     let refused = producer.send_timeout(1, secs(10)).await;
     assert!(refused.is_err(), "{refused:?}");
-    let until = Expiration::after(mosaik::tickets::Duration::seconds(60));
+    let until = Expiration::after(mosaik::jiff::SignedDuration::from_secs(60));
     b.discovery().add_ticket(key.issue(&b.local().id(), until)).unwrap();
     within(secs(20), "a send", producer.send(2)).await.unwrap();
     assert_eq!(within(secs(20), "its arrival", consumer.next()).await, Some(2));

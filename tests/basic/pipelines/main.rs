@@ -17,9 +17,9 @@ use std::{
 
 use futures::future::join_all;
 use mosaik::{
-    GroupKey, Network,
+    Network,
     functions::{ErrorText, Handler},
-    groups::Connect,
+    groups::{Connect, GroupKey},
     pipelines::{Pipeline, Receipt},
 };
 use tokio::time::sleep;

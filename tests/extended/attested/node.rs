@@ -3,9 +3,12 @@
 use std::sync::{Mutex, mpsc};
 
 use mosaik::{
-    Network, NetworkTdxExt, discovery,
-    tdx::{NetworkTdxError, Tdx, TdxTicket},
-    tee::{ConfigFs, Endorsements, Evidence, EvidenceError, EvidenceSource, Platform, TeeError},
+    Network, discovery,
+    tee::{
+        ConfigFs, Endorsements, Evidence, EvidenceError, EvidenceSource, Platform, TeeError,
+        tdx::NetworkTdxExt,
+        tdx::{NetworkTdxError, Tdx, TdxTicket},
+    },
 };
 use mosaik_tests::{eventually, node_log::NodeLog, secs};
 use simulated_tee::{

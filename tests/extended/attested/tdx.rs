@@ -1,10 +1,10 @@
 //! The attacks on Intel TDX.
 
-use mosaik::{
+use mosaik::tee::{
+    Endorsements,
     tdx::{
         Measurement, MeasurementsCriteria, PlatformSetting, Quote, TcbStatus, Tdx, TdxTicketError,
     },
-    tee::Endorsements,
 };
 use simulated_tee::{
     Validity,

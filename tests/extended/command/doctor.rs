@@ -3,9 +3,8 @@
 use std::net::{TcpListener, UdpSocket};
 
 use mosaik::{
-    GroupKey,
     collections::{CollectionConfig, Map},
-    groups::Quorum,
+    groups::{GroupKey, Quorum},
     tickets::{DryRun, SharedKey},
 };
 use mosaik_tests::{discover_all, lone, secs, strangers, unique_name, within};

@@ -1,8 +1,7 @@
 //! Groups of one type, with different keys.
 
 use mosaik::{
-    GroupKey,
-    groups::{Configure, Outbox},
+    groups::{Configure, GroupKey, Outbox},
     network::NetworkBuilder,
 };
 use mosaik_tests::{eventually, lone, private_dir, secs, unique_name};

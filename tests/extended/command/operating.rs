@@ -6,9 +6,9 @@ use std::{
 };
 
 use mosaik::{
-    GroupKey, Network,
+    Network,
     collections::{CollectionConfig, Map},
-    groups::{Quorum, Storage},
+    groups::{GroupKey, Quorum, Storage},
     primitives::ShortFmtExt,
 };
 use mosaik_tests::{discover_all, eventually, lone, secs, unique_name, within};

@@ -5,7 +5,11 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
-use mosaik::{GroupKey, Network, groups::Storage, testing::assert_no_divergence};
+use mosaik::{
+    Network,
+    groups::{GroupKey, Storage},
+    testing::assert_no_divergence,
+};
 use mosaik_tests::{discover_all, eventually, lone, secs, unique_name, within};
 use tokio::process::Command;
 

@@ -1,7 +1,7 @@
 //! The commands that ask a running network.
 
 use futures::StreamExt;
-use mosaik::{GroupKey, Network, collections::Map, primitives::ShortFmtExt};
+use mosaik::{Network, collections::Map, groups::GroupKey, primitives::ShortFmtExt};
 use mosaik_tests::{discover_all, eventually, secs, strangers, unique_name, within};
 use serde_json::json;
 

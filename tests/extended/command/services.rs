@@ -3,9 +3,8 @@
 use futures::StreamExt;
 use mosaik::jiff::Timestamp;
 use mosaik::{
-    GroupKey,
     collections::{CollectionConfig, Locks, Topic},
-    groups::{ConsensusConfig, Keep, Outbox, Quorum},
+    groups::{ConsensusConfig, GroupKey, Keep, Outbox, Quorum},
     primitives::json::Json,
     tickets::{Expiration, SharedKey, TrustZone},
 };

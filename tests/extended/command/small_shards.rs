@@ -3,8 +3,8 @@
 use std::{cell::Cell, fs, io::ErrorKind, path::PathBuf};
 
 use mosaik::{
-    GroupKey, Network,
-    groups::{self, CommandError, Upgrade},
+    Network,
+    groups::{self, CommandError, GroupKey, Upgrade},
     imbl::OrdMap,
     shards::{Manifest, Split},
 };

@@ -3,9 +3,9 @@
 use std::{fs, path::Path};
 
 use mosaik::{
-    GroupKey, Network,
+    Network,
     collections::{CollectionConfig, Map},
-    groups::{Group, Quorum, Storage},
+    groups::{Group, GroupKey, Quorum, Storage},
     primitives::ShortFmtExt,
 };
 use mosaik_tests::{

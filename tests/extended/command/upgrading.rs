@@ -1,6 +1,6 @@
 //! The command among nodes that run two versions of their types.
 
-use mosaik::{Datum, GroupKey, Network, collections::Map};
+use mosaik::{Datum, Network, collections::Map, groups::GroupKey};
 use mosaik_tests::{eventually, secs, within};
 use serde_json::json;
 use tokio::task::JoinHandle;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use mosaik::{
-    CollectionConfig, Network,
-    collections::Map,
+    Network,
+    collections::{CollectionConfig, Map},
     futures::future::join_all,
     groups::{ConsensusConfig, Quorum},
     testing::{Faults, LinkQuality},

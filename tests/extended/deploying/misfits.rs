@@ -1,8 +1,8 @@
 //! A node whose types or settings differ from those of its group.
 
 use mosaik::{
-    CollectionConfig, Network,
-    collections::Map,
+    Network,
+    collections::{CollectionConfig, Map},
     futures::{FutureExt, future::join_all},
     groups::{GroupKey, Quorum, Storage},
     tickets::{Expiration, SharedKey},

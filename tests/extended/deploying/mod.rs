@@ -1,8 +1,8 @@
 //! Deployment behaviour: readiness, draining, leaving and mismatched groups.
 
 use mosaik::{
-    CollectionConfig, Network,
-    collections::Map,
+    Network,
+    collections::{CollectionConfig, Map},
     network::NetworkBuilder,
     testing::{Simulation, simulate},
 };

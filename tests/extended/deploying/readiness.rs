@@ -1,8 +1,8 @@
 //! When a node is ready, and when it stays so.
 
 use mosaik::{
-    CollectionConfig, CollectionWriter, Network,
-    collections::Map,
+    Network,
+    collections::{CollectionConfig, CollectionWriter, Map},
     futures::future::join_all,
     groups::{GroupKey, Quorum},
     testing::{Faults, LinkQuality},

@@ -1,7 +1,8 @@
 //! A node that sees nobody after a restart does not take itself for the first.
 
 use mosaik::{
-    CollectionConfig, Network,
+    Network,
+    collections::CollectionConfig,
     discovery::Config,
     futures::future::join_all,
     groups::{Quorum, Storage},

@@ -1,7 +1,5 @@
 //! The replay of each kind of write. Node 0 is the minority, whose writes are replayed.
 
-#![expect(deprecated, reason = "the released `compare_exchange` keeps working")]
-
 use mosaik::{
     collections::{
         CollectionConfig, CollectionEvent, CollectionEvents, Map, Vec as List, WorkQueue,
@@ -135,7 +133,7 @@ async fn removals_hold_and_writes_that_failed_stay_without_effect(nodes: [Networ
     many.set().insert(2).await.unwrap();
     few.map().remove(&2).await.unwrap();
     few.map().remove(&4).await.unwrap();
-    few.cell().compare_exchange(Some(1), Some(2)).await.unwrap();
+    few.cell().try_exchange(Some(1), Some(2)).await.unwrap();
     let copy = few.transaction(|tx| {
         tx.map().insert(5, tx.map().get(&3).unwrap_or(9));
         Ok(())

@@ -10,7 +10,7 @@ use mosaik::{
     discovery::PeerInfo,
     functions::{Caller, FunctionCaller, FunctionHandler},
     groups::{Client, Connect, Group, StateMachine},
-    streams::{Consumer, Preference, Producer, StreamDef},
+    streams::{Consumer, Preference, Producer},
     tag,
     testing::simulate,
     tickets::TrustZone,
@@ -206,8 +206,8 @@ fn each_declaration_holds_on_each_route() {
             ).await,
             deliver_by_serde::<D>(server, user, D::INTENT).await,
             deliver::<D>(
-                server.streams().producer_of(StreamDef::new()).build().unwrap(),
-                user.streams().consumer_of(StreamDef::new()).prefer(Preference::Local).build(),
+                server.streams().producer::<D>().build().unwrap(),
+                user.streams().consumer::<D>().prefer(Preference::Local).build(),
             ).await,
             {
                 let _first = server.streams().produce::<D>();

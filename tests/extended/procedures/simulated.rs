@@ -1,9 +1,9 @@
 //! The edge cases of the procedures, on simulated nodes.
 
 use mosaik::{
-    GroupKey, Network,
+    Network,
     collections::Map,
-    groups::{CommandError, Connect, Group, KeptResponses, OnceError, RequestRefusal},
+    groups::{CommandError, Connect, Group, GroupKey, KeptResponses, OnceError, RequestRefusal},
     network::RotatedKeys,
     testing::reconfigure,
     tickets::DryRun,

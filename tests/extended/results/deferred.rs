@@ -4,8 +4,11 @@
 use std::time::Duration;
 
 use mosaik::{
-    Bytes, Digest, GroupKey, Network, UniqueId,
-    groups::{ApplyContext, Group, Quorum, StateMachine, decode_state, digest_state, encode_state},
+    Bytes, Digest, Network, UniqueId,
+    groups::{
+        ApplyContext, Group, GroupKey, Quorum, StateMachine, decode_state, digest_state,
+        encode_state,
+    },
     primitives::encoding::{DecodeError, EncodeError},
 };
 use mosaik_tests::{discover_all, eventually, lone, secs, unique_name, within};

@@ -3,9 +3,9 @@
 use futures::StreamExt;
 use mosaik::jiff::Timestamp;
 use mosaik::{
-    GroupKey, Network,
+    Network,
     collections::{CollectionConfig, Locks, Map, Topic},
-    groups::{ApplyContext, Offset, Outbox, Quorum, Subscription, TimeReport},
+    groups::{ApplyContext, GroupKey, Offset, Outbox, Quorum, Subscription, TimeReport},
     testing::{Faults, assert_no_divergence},
 };
 use mosaik_tests::{node_log::NodeLog, secs};

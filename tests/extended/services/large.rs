@@ -151,7 +151,7 @@ impl GrownBank {
 #[mosaik::network_test(sim, seed = 1)]
 async fn panic_repeats_no_command_if_a_large_state_first_shows_its_sharing(nodes: [Network; 3]) {
     for panicking in [0, 100] {
-        let key = mosaik::GroupKey::from_secret(format!("bank {panicking}").as_str());
+        let key = mosaik::groups::GroupKey::from_secret(format!("bank {panicking}").as_str());
         let members = found(&nodes, |node| GrownBank::join(node, key)).await;
         // Each checkpoint renews the clone.
         for _ in 0..3 {

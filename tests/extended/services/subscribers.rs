@@ -8,9 +8,9 @@ use std::{
 use futures::StreamExt;
 use mosaik::jiff::Timestamp;
 use mosaik::{
-    GroupKey, Network,
+    Network,
     collections::{CollectionConfig, Topic},
-    groups::{ApplyContext, Connect, Keep, Outbox, OutboxError, Subscription},
+    groups::{ApplyContext, Connect, GroupKey, Keep, Outbox, OutboxError, Subscription},
 };
 use mosaik_tests::{node_log::NodeLog, secs};
 use tokio::time::{Instant, sleep, timeout};

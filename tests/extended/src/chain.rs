@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mosaik::{GroupKey, Network};
+use mosaik::{Network, groups::GroupKey};
 
 /// The number of keys of one source.
 pub const KEYS: u64 = 4;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use mosaik::{
-    GroupKey, Network,
-    groups::{GroupBuilder, Quorum},
+    Network,
+    groups::{GroupBuilder, GroupKey, Quorum},
     tickets::{DryRun, Expiration, SharedKey},
 };
 

@@ -2,7 +2,7 @@
 
 use mosaik::{
     groups::{BackupError, StorageError},
-    network::{NetworkError, StorageKey},
+    network::{Error as NetworkError, StorageKey},
 };
 use mosaik_tests::{eventually, node_log::NodeLog};
 use tokio::time::timeout;

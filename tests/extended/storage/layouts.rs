@@ -32,7 +32,7 @@ impl Till {
     /// Returns the number of payments, and the group's date in seconds.
     pub fn pay(&mut self, ctx: &ApplyContext) -> (u64, i64) {
         self.0 += 1;
-        (self.0, ctx.timestamp().timestamp())
+        (self.0, ctx.timestamp().as_second())
     }
 }
 

@@ -4,7 +4,7 @@ use mosaik::{
     collections::{CollectionConfig, CollectionEvent, Map, Topic},
     futures::{StreamExt, future::try_join_all},
     groups::{GroupEvent, LeaveReason, MembershipReason, Quorum, Storage, StorageError},
-    network::NetworkError,
+    network::Error as NetworkError,
     testing::Faults,
 };
 use mosaik_tests::{

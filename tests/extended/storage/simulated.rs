@@ -133,7 +133,7 @@ async fn last_copy_is_not_founded_anew_after_damage_or_restarts(mut nodes: [Netw
         nodes.cut_power(0);
         nodes.restart(0).await;
     }
-    let builder = nodes[0].groups().with_key(mosaik::GroupKey::from_secret("another"));
+    let builder = nodes[0].groups().with_key(mosaik::groups::GroupKey::from_secret("another"));
     let builder = builder.with_state_machine(Counter::default()).with_quorum(Quorum::Elastic);
     assert_eq!(count(&builder.join(), 1).await, 1);
 }

@@ -3,10 +3,15 @@
 use alloy_primitives::{Address, B256, Bloom, FixedBytes, Signature, U256};
 use chrono::Utc;
 use futures::StreamExt;
-use mosaik::{Datum, Network, collections::Cell, primitives::bytes};
+use mosaik::{Datum, Network, collections::Cell};
 use serde_json::{Value, json};
 
 use super::{key, soon};
+
+/// The crate as the guide's table names it.
+mod bytes {
+    pub use mosaik::Bytes;
+}
 
 macro_rules! table {
     ($($(#[$cure:meta])? $field:ident: $ty:ty = $json:tt,)*) => {
@@ -117,7 +122,7 @@ fn each_type_is_read_and_shown_as_by_serde_json() {
 #[test]
 fn guide_lists_each_type() {
     let guide = include_str!("../../../mosaik/docs/types.md");
-    assert_eq!(TYPES.len(), 25);
+    assert_eq!(TYPES.len(), 24);
     for (ty, needs_json) in TYPES {
         let name = format!("`{}`", ty.split('<').next().unwrap());
         let line = guide.lines().rfind(|line| line.starts_with('|') && line.contains(&name));

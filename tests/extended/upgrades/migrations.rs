@@ -178,7 +178,7 @@ async fn group_without_a_version_is_compatible_as_version_0(mut nodes: [mosaik::
             impl Till {}
 
             nodes.restart(0).await;
-            let till = Till::join(&nodes[0], mosaik::GroupKey::from_secret("till"));
+            let till = Till::join(&nodes[0], mosaik::groups::GroupKey::from_secret("till"));
             till.when().upgraded().or_ended().await.map_err(|it| it.to_string())
         }};
     }

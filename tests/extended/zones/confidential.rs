@@ -6,7 +6,7 @@ use mosaik::{
     collections::{CollectionConfig, Map},
     groups::{BackupError, Configure, Consistency, GroupKey, KeptResponses, Quorum, Storage},
     inspect::{InspectError, InspectRefusal},
-    network::{NetworkBuilder, NetworkError},
+    network::{Error as NetworkError, NetworkBuilder},
     tee::{TeeError, tdx::NetworkTdxExt},
     testing::{DiskFaults, Faults, Simulation, simulate},
     tickets::Expiration,

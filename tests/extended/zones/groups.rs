@@ -1,8 +1,7 @@
 //! Groups and collections in a zone.
 
 use mosaik::{
-    CollectionWriter,
-    collections::{CollectionConfig, Error, Map, WorkQueue},
+    collections::{CollectionConfig, CollectionWriter, Error, Map, WorkQueue},
     groups::{GroupKey, Quorum},
     tee::Endorsements,
     tickets::Expiration,

@@ -165,8 +165,6 @@ pub fn join(network: &::m0saik::Network) -> (methods::LedgerHandle, LogHandle<Lo
 
 /// Hashed at compile time.
 pub const ID: ::m0saik::UniqueId = ::m0saik::unique_id!("id");
-/// The same under its short name.
-pub const SAME: ::m0saik::UniqueId = ::m0saik::id!("id");
 /// A tag.
 pub const TAG: ::m0saik::Tag = ::m0saik::tag!("tag");
 

@@ -44,7 +44,7 @@ async fn attributes_find_it(network: mosaik::Network) {
     let counter = Counter::join(&network, mosaik::groups::GroupKey::from_secret("renamed"));
     counter.when().online().await;
     assert_eq!(counter.add(2).await.unwrap(), 2);
-    assert_eq!(Reading::STREAM_ID, mosaik::id!("renamed.reading"));
+    assert_eq!(Reading::STREAM_ID, mosaik::unique_id!("renamed.reading"));
     let world = World::writer(&network);
     world.when().online().await;
     world.readings.insert("hall".into(), Celsius(21.5)).await.unwrap();

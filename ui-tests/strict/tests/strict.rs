@@ -2,7 +2,7 @@
 #![no_implicit_prelude]
 #![deny(warnings, missing_docs, missing_debug_implementations, clippy::pedantic)]
 
-use ::mosaik_ui_strict::{local, Tick, ID, SAME};
+use ::mosaik_ui_strict::{local, Tick, ID};
 
 #[::m0saik::network_test(sim, crate = ::m0saik)]
 async fn nodes_are_given(nodes: [::m0saik::Network; 2]) {
@@ -12,7 +12,7 @@ async fn nodes_are_given(nodes: [::m0saik::Network; 2]) {
 
 #[test]
 fn names_agree() {
-    ::std::assert_eq!(ID, SAME);
+    ::std::assert_eq!(ID, ::m0saik::UniqueId::hash(b"id"));
     ::std::assert_eq!(Tick::INTENT, "mosaik-ui-strict::Tick");
-    ::std::assert_eq!(local(), ::m0saik::id!("local"));
+    ::std::assert_eq!(local(), ::m0saik::unique_id!("local"));
 }

@@ -20,7 +20,6 @@ declare::stream!(
     consumer require: |peer| !peer.tags().contains(&tag!("banned")),
     producer online_when: |c| c.minimum_of(1),
     consumer online_when: |c| c.minimum_of(0),
-    criteria: Criteria::default(),
     buffer_size: 16,
     disconnect_lagging: false,
     backoff: mosaik::streams::backoff::ConstantBuilder::default(),
@@ -47,7 +46,7 @@ async fn both_ends_meet(nodes: [Network; 2]) {
 #[mosaik::network_test(sim)]
 async fn sides_are_declared_apart(nodes: [Network; 2]) {
     let mut inp = NumbersIn::consumer(&nodes[1]);
-    let out: ProducerOf<NumbersOut> = NumbersOut::online_producer(&nodes[0]).await;
+    let out = NumbersOut::online_producer(&nodes[0]).await;
     out.send(7).await.unwrap();
     assert_eq!(inp.next().await, Some(7));
     assert_eq!(Numbers::producer(&nodes[0]).stream_id(), &NUMBERS);

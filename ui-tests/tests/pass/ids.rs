@@ -1,6 +1,6 @@
-//! `unique_id!`, `id!`, `tag!`.
+//! `unique_id!`, `tag!`.
 
-use mosaik::{Tag, UniqueId, id, tag, unique_id};
+use mosaik::{Tag, UniqueId, tag, unique_id};
 
 const PRICES: UniqueId = unique_id!("prices");
 const MATCHER: Tag = tag!("matcher");
@@ -9,7 +9,7 @@ const MATCHER: Tag = tag!("matcher");
 fn ids_are_hashed_as_text_is_at_run_time() {
     assert_eq!(PRICES, UniqueId::from("prices"));
     assert_eq!(MATCHER, Tag::from("matcher"));
-    assert_eq!(mosaik::id!("prices"), id!("prices"));
+    assert_eq!(mosaik::unique_id!("prices"), unique_id!("prices"));
 }
 
 #[test]

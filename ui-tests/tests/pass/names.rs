@@ -63,7 +63,8 @@ fn constructors_may_be_left_to_the_type() {
     }
 
     assert_eq!(Own::producer(), "mine");
-    let _: fn(&Network) -> mosaik::ProducerOf<Own> = <Own as mosaik::StreamProducer>::producer;
+    let _: fn(&Network) -> mosaik::streams::Producer<Own> =
+        <Own as mosaik::streams::StreamProducer>::producer;
 }
 
 #[test]

@@ -1,9 +1,7 @@
 //! `#[stream]`: every form, sending through it.
 
 use futures::StreamExt;
-use mosaik::{
-    ConsumerOf, Datum, Network, ProducerOf, StreamId, StreamProducer, Tag, data, stream, tag,
-};
+use mosaik::{Datum, Network, StreamId, Tag, data, stream, streams::StreamProducer, tag};
 
 const TRUSTED: Tag = tag!("trusted");
 
@@ -85,8 +83,9 @@ async fn an_enum_travels(nodes: [Network; 2]) {
 
 #[mosaik::network_test(sim)]
 async fn a_generic_type_travels_under_an_id_of_its_own(nodes: [Network; 2]) {
-    let mut inp: ConsumerOf<Wrapper<Reading>> = Wrapper::consumer(&nodes[1]);
-    let out: ProducerOf<Wrapper<Reading>> = Wrapper::online_producer(&nodes[0]).await;
+    let mut inp: mosaik::streams::Consumer<Wrapper<Reading>> = Wrapper::consumer(&nodes[1]);
+    let out: mosaik::streams::Producer<Wrapper<Reading>> =
+        Wrapper::online_producer(&nodes[0]).await;
     let value = Wrapper { value: Reading { sensor: 2, celsius: 0.0 } };
     out.send(value.clone()).await.unwrap();
     assert_eq!(inp.next().await, Some(value));

@@ -175,8 +175,7 @@ fn outbox_fields(model: &Model) -> Option<TokenStream> {
     )
 }
 
-/// Warns of each `Outbox` without its attribute, and explains a call of its method. The field alone is no
-/// error, since released programs may have one.
+/// Refuses each `Outbox` without its attribute, and explains a call of its method.
 fn unmarked_outboxes(model: &Model) -> Option<TokenStream> {
     let private = model.krate.private();
     let input = &model.item.input;
@@ -194,8 +193,8 @@ fn unmarked_outboxes(model: &Model) -> Option<TokenStream> {
     );
 
     // The inherent constant exists only for mosaik's type of that name.
-    let warned: &[&Field] = if input.generics.params.is_empty() { &fields } else { &[] };
-    let warnings = warned
+    let checked: &[&Field] = if input.generics.params.is_empty() { &fields } else { &[] };
+    let checks = checked
         .iter()
         .map(|Field { ty, .. }| quote_spanned!(ty.span()=> <#ty>::__WITHOUT_ATTRIBUTE));
 
@@ -205,7 +204,7 @@ fn unmarked_outboxes(model: &Model) -> Option<TokenStream> {
         #(const _: () = {
             #[allow(unused_imports)]
             use #private::groups::OtherOutbox as _;
-            #warnings
+            #checks
         };)*
     })
 }

@@ -4,7 +4,8 @@ use std::{collections::BTreeSet, env};
 
 use anyhow::{anyhow, bail};
 use mosaik::{
-    GroupKey, UniqueId,
+    UniqueId,
+    groups::GroupKey,
     inspect::{GroupOverview, InspectError, InspectRefusal, Overview, ShardedOverview, Survey},
     private::command::{group_id, service_id},
     shards::OperatorKey,

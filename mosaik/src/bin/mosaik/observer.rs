@@ -43,7 +43,7 @@ pub struct Observer {
     pub discovery: discovery::Config,
     pub rotated_keys: Vec<RotatedKeys>,
     /// The key of `--group-key-file`.
-    pub group_key: Option<mosaik::GroupKey>,
+    pub group_key: Option<mosaik::groups::GroupKey>,
     pub wait: Duration,
     pub timeout: Duration,
 }

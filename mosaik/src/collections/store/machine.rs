@@ -26,8 +26,7 @@ use crate::{
     },
     groups::{
         ApplyContext, CallsReader, ErasedMachine, FrozenMachine, Index, MAX_COMMAND_BYTES,
-        MachinePanic, MachineResponse, Reply, ResponseSink,
-        monitoring::Overwrite,
+        MachinePanic, MachineResponse, Overwrite, Reply, ResponseSink,
         replica::format::{FormatBinding, FormatRefusal, Translation},
     },
     id::{Digest, PeerId},

@@ -8,9 +8,7 @@ use tokio::sync::broadcast::{
 };
 
 use crate::{
-    groups::{
-        ChangedCommand, DroppedCalls, GroupEvent, LeaveReason, StorageError, monitoring::Overwrite,
-    },
+    groups::{ChangedCommand, DroppedCalls, GroupEvent, LeaveReason, Overwrite, StorageError},
     id::PeerId,
 };
 

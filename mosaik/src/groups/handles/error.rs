@@ -56,14 +56,6 @@ pub enum CommandError<M: StateMachine> {
         /// The first 1,024 characters of the panic's message.
         message: String,
     },
-    /// Never returned.
-    #[deprecated(note = "a command that panics returns `CommandError::Panicked`")]
-    #[doc(hidden)]
-    #[error("the command at {index} was passed by")]
-    Skipped {
-        /// The index of the command (the first of a batch).
-        index: Index,
-    },
     /// The command or batch exceeds the size limit. Nothing was sent.
     #[error("commands of {size} bytes are over the limit of {limit}")]
     #[debug("TooLarge {{ size: {size}, limit: {limit} }}")]

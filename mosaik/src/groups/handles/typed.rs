@@ -152,7 +152,12 @@ pub trait Write_ClientOf_instead_of_Client {}
 #[expect(non_camel_case_types)]
 pub trait Put_the_attribute_outbox_on_this_field {}
 
-/// Gives every other type that is named `Outbox` the constant by which mosaik's warns.
+/// Stands where the macro expects `()`, so the compiler names it at the field.
+#[expect(non_camel_case_types)]
+#[derive(Debug)]
+pub struct Put_the_attribute_outbox_on_this_Outbox;
+
+/// Gives every other type that is named `Outbox` the constant by which mosaik's fails.
 pub trait OtherOutbox {
     /// Nothing.
     const __WITHOUT_ATTRIBUTE: () = ();
@@ -162,10 +167,8 @@ impl<T> OtherOutbox for T {}
 
 impl<T: Clone> crate::groups::Outbox<T> {
     #[doc(hidden)]
-    #[deprecated(
-        note = "put `#[outbox]` on this field: without it nobody can subscribe, and it is never trimmed"
-    )]
-    pub const __WITHOUT_ATTRIBUTE: () = ();
+    pub const __WITHOUT_ATTRIBUTE: Put_the_attribute_outbox_on_this_Outbox =
+        Put_the_attribute_outbox_on_this_Outbox;
 }
 
 /// Returns the value of [`StateMachine::__options`].

@@ -233,7 +233,7 @@ pub enum GroupEvent {
     #[non_exhaustive]
     Overwritten {
         /// The writes, in the order of the replay.
-        writes: Vec<crate::groups::monitoring::Overwrite>,
+        writes: Vec<crate::groups::Overwrite>,
     },
     /// This member has given up its state for that of another incarnation, without a replay: under
     /// [`OnRivals::KeepWinner`](crate::groups::OnRivals::KeepWinner), after
@@ -254,13 +254,6 @@ pub enum GroupEvent {
     /// its files were damaged and are set aside, it rejoins once the other voters have a leader. If its
     /// stored state cannot be resumed, the group has ended on this node.
     StorageFailed(crate::groups::StorageError),
-    /// Never emitted.
-    #[deprecated(note = "a command that panics is skipped at once: see `GroupEvent::Skipped`")]
-    #[doc(hidden)]
-    Poisoned {
-        /// The index of the command.
-        index: Index,
-    },
     /// This member's state machine panicked at a command. The member restored its state and skipped
     /// the command; the caller gets [`CommandError::Panicked`](crate::groups::CommandError::Panicked).
     Skipped {

@@ -8,8 +8,6 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 
-use crate::util::fmt::Pretty;
-
 /// A Raft term. Each newly elected leader has a higher term than the one before.
 ///
 /// ```
@@ -130,13 +128,6 @@ macro_rules! number {
         impl Debug for $name {
             fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
                 Debug::fmt(&self.0, f)
-            }
-        }
-
-        /// `[first..last]`
-        impl Display for Pretty<'_, RangeInclusive<$name>> {
-            fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-                write!(f, "[{}..{}]", self.0.start(), self.0.end())
             }
         }
 
@@ -311,7 +302,6 @@ impl Display for Cursor {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::util::fmt::PrettyFmtExt;
 
     #[test]
     #[allow(clippy::op_ref, reason = "references are what is tested")]
@@ -344,6 +334,5 @@ mod tests {
         assert!(position == Index(1) && position == Term(2) && position < Index(2));
         assert!(Cursor::zero().is_zero() && Cursor::default().is_zero());
         assert_eq!(format!("{position} {position:?}"), "(t:2,i:1) Cursor(t:2,i:1)");
-        assert_eq!((Index(1)..=Index(3)).pretty().to_string(), "[1..3]");
     }
 }

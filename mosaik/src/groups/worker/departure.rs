@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use tokio::{sync::oneshot, time::Instant};
 
-use crate::groups::types::{error::Error, ids::MemberId, index::Term, majority::majority};
+use crate::groups::types::{error::OperateError, ids::MemberId, index::Term, majority::majority};
 
 /// The number of leases for which a departure waits without contact to a quorum: a few elections.
 const PATIENCE: u32 = 3;
@@ -20,7 +20,7 @@ pub(super) struct MemberDeparture {
     /// False for a member on disk that only stops, and stays in the group.
     is_for_good: bool,
     /// The caller of `leave`.
-    caller: Option<oneshot::Sender<Result<(), Error>>>,
+    caller: Option<oneshot::Sender<Result<(), OperateError>>>,
     /// The members that have acknowledged the last announcement.
     acknowledged: BTreeSet<MemberId>,
     /// The members that have acknowledged any announcement.
@@ -90,7 +90,7 @@ impl MemberDeparture {
         }
     }
 
-    pub(super) fn set_caller(&mut self, caller: oneshot::Sender<Result<(), Error>>) {
+    pub(super) fn set_caller(&mut self, caller: oneshot::Sender<Result<(), OperateError>>) {
         self.caller = Some(caller);
     }
 
@@ -154,7 +154,7 @@ impl MemberDeparture {
     pub(super) fn finish(self, is_known: bool) {
         if let Some(caller) = self.caller {
             // The caller may have stopped waiting.
-            let _ = caller.send(is_known.then_some(()).ok_or(Error::Timeout));
+            let _ = caller.send(is_known.then_some(()).ok_or(OperateError::Timeout));
         }
     }
 

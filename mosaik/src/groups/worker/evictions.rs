@@ -14,14 +14,14 @@ use crate::{
         commands::notices::WorkerNotice,
         consensus::{autopilot::Reason, raft::RaftView},
         types::{
-            error::Error,
+            error::OperateError,
             ids::{IncarnationId, MemberId},
         },
     },
     id::PeerId,
 };
 
-type EvictionResponder = oneshot::Sender<Result<(), Error>>;
+type EvictionResponder = oneshot::Sender<Result<(), OperateError>>;
 
 /// The members that are to be evicted or are blocked.
 #[derive(Debug, Default)]
@@ -115,7 +115,8 @@ impl Evictions {
         self.requested.remove(member);
         self.is_announced = false;
         for caller in self.callers.extract_if(.., |caller| caller.member == *member) {
-            let refusal = Error::Unsuitable(caller.peer, "no other member can take its vote");
+            let refusal =
+                OperateError::Unsuitable(caller.peer, "no other member can take its vote");
             // The caller may have stopped waiting.
             let _ = caller.done.send(Err(refusal));
         }
@@ -149,9 +150,9 @@ impl Evictions {
                 self.callers.push(caller);
                 continue;
             } else if is_needed(member) {
-                Err(Error::Unsuitable(caller.peer, "without it there is no quorum"))
+                Err(OperateError::Unsuitable(caller.peer, "without it there is no quorum"))
             } else {
-                Err(Error::Timeout)
+                Err(OperateError::Timeout)
             };
 
             // Here and below, the caller may have stopped waiting.
@@ -163,7 +164,7 @@ impl Evictions {
     pub(super) fn reset(&mut self, me: MemberId) {
         for EvictionCaller { member, done, .. } in std::mem::take(&mut self.callers) {
             // Only the eviction of this member itself has succeeded.
-            let _ = done.send(if member == me { Ok(()) } else { Err(Error::Timeout) });
+            let _ = done.send(if member == me { Ok(()) } else { Err(OperateError::Timeout) });
         }
 
         self.requested.clear();
@@ -323,7 +324,7 @@ mod tests {
         assert!(removed.try_recv().is_err());
         evictions.resolve(&view, is_needed, until);
         assert!(matches!(removed.try_recv(), Ok(Ok(()))));
-        assert!(matches!(needed.try_recv(), Ok(Err(Error::Unsuitable(..)))));
-        assert!(matches!(late.try_recv(), Ok(Err(Error::Timeout))));
+        assert!(matches!(needed.try_recv(), Ok(Err(OperateError::Unsuitable(..)))));
+        assert!(matches!(late.try_recv(), Ok(Err(OperateError::Timeout))));
     }
 }

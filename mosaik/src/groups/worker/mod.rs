@@ -99,7 +99,7 @@ use super::{
     member::state::OperationRequest,
     replica::state::ReplicaFactory,
     types::{
-        error::{Error, storage::StorageError},
+        error::{OperateError, storage::StorageError},
         ids::MemberId,
     },
 };
@@ -482,7 +482,12 @@ impl Worker {
             UpgradeStep::Wait(Some(until)) => self.ticks.within(until - Instant::now()),
             UpgradeStep::Transfer(ready, done) => {
                 let is_ready = |voter: &MemberId| ready.iter().any(|peer| voter.is_of(peer));
-                self.transfer_leadership(active.node().clone(), is_ready, Error::Timeout, done);
+                self.transfer_leadership(
+                    active.node().clone(),
+                    is_ready,
+                    OperateError::Timeout,
+                    done,
+                );
                 self.ticks.within(OPENING);
             }
         }

@@ -34,7 +34,7 @@ use crate::{
             state::{MemberState, Operation, OperationRequest},
         },
         replica::format::HoldReason,
-        types::{error::Error, ids::MemberId, majority::majority},
+        types::{error::OperateError, ids::MemberId, majority::majority},
     },
     schema::declaration::{Declarations, SchemaChoice},
 };
@@ -50,7 +50,8 @@ impl Worker {
         // Here and below, the caller may have stopped waiting.
         match (operation, leading.map(|active| active.node().clone())) {
             (Operation::Leave, _) if self.is_needed_on_disk() => {
-                let _ = done.send(Err(Error::Unsuitable(local, "without it there is no quorum")));
+                let _ = done
+                    .send(Err(OperateError::Unsuitable(local, "without it there is no quorum")));
             }
             (Operation::Leave, _) => {
                 self.cx.core.set_leaving();
@@ -66,19 +67,20 @@ impl Worker {
                 let _ = done.send(Ok(()));
             }
             (Operation::StepDown, Some(node)) => {
-                let unsuitable = Error::Unsuitable(local, "no other voter can lead");
+                let unsuitable = OperateError::Unsuitable(local, "no other voter can lead");
                 self.transfer_leadership(node, |_| true, unsuitable, done);
             }
             (Operation::TransferTo(peer), Some(node)) => {
-                let unsuitable = Error::Unsuitable(peer, "it is no voter that has answered lately");
+                let unsuitable =
+                    OperateError::Unsuitable(peer, "it is no voter that has answered lately");
                 self.transfer_leadership(node, |voter| voter.is_of(&peer), unsuitable, done);
             }
             (Operation::Evict(peer), Some(node)) => self.evict(&node, peer, done).await,
-            (_, None) => drop(done.send(Err(Error::NotLeader))),
+            (_, None) => drop(done.send(Err(OperateError::NotLeader))),
         }
     }
 
-    fn upgrade(&mut self, done: oneshot::Sender<Result<(), Error>>) {
+    fn upgrade(&mut self, done: oneshot::Sender<Result<(), OperateError>>) {
         let core = self.cx.core.clone();
         if let Some(hold) =
             core.formats().holds().iter().find(|hold| !hold.reason.yields_to_operator())
@@ -88,7 +90,7 @@ impl Worker {
                 HoldReason::MigrationFails => "its migration fails; its log says why",
                 _ => "it runs other types",
             };
-            let _ = done.send(Err(Error::Unsuitable(hold.peer, reason)));
+            let _ = done.send(Err(OperateError::Unsuitable(hold.peer, reason)));
             return;
         }
 
@@ -96,18 +98,18 @@ impl Worker {
         self.cx.core.tasks().spawn("groups.upgrade", async move {
             let mut seen = core.conditions().subscribe();
             let upgraded = timeout(core.limit(), seen.wait_for(|seen| seen.is_upgraded)).await;
-            let _ = done.send(upgraded.map(drop).map_err(|_| Error::Timeout));
+            let _ = done.send(upgraded.map(drop).map_err(|_| OperateError::Timeout));
         });
     }
 
-    async fn recover(&mut self, done: oneshot::Sender<Result<(), Error>>) {
+    async fn recover(&mut self, done: oneshot::Sender<Result<(), OperateError>>) {
         self.poll_raft().await;
         if !self.formation.is_recoverable() {
             let reason = match self.raft.active() {
                 Some(_) => "its group has a quorum",
                 None => "it has no log to go on from",
             };
-            let _ = done.send(Err(Error::Unsuitable(self.cx.core.local(), reason)));
+            let _ = done.send(Err(OperateError::Unsuitable(self.cx.core.local(), reason)));
             return;
         }
 
@@ -139,7 +141,7 @@ impl Worker {
                 Some(())
             };
             let recovered = timeout(RECOVERY, is_recovered).await.ok().flatten();
-            let _ = done.send(recovered.ok_or(Error::Timeout));
+            let _ = done.send(recovered.ok_or(OperateError::Timeout));
         });
     }
 
@@ -211,7 +213,7 @@ impl Worker {
             self.transfer_leadership(
                 active.node().clone(),
                 is_right,
-                Error::Timeout,
+                OperateError::Timeout,
                 oneshot::channel().0,
             );
         }
@@ -226,8 +228,8 @@ impl Worker {
         &self,
         node: RaftNode,
         is_eligible: impl Fn(&MemberId) -> bool,
-        unsuitable: Error,
-        done: oneshot::Sender<Result<(), Error>>,
+        unsuitable: OperateError,
+        done: oneshot::Sender<Result<(), OperateError>>,
     ) {
         let members = node.view().borrow().members.clone();
         let me = node.me();
@@ -263,9 +265,9 @@ impl Worker {
                     timeout(limit, seen.wait_for(has_taken_over))
                         .await
                         .map(drop)
-                        .or(Err(Error::Timeout))
+                        .or(Err(OperateError::Timeout))
                 }
-                None if node.view().borrow().role != Role::Leader => Err(Error::NotLeader),
+                None if node.view().borrow().role != Role::Leader => Err(OperateError::NotLeader),
                 None => Err(unsuitable),
             };
 
@@ -524,13 +526,15 @@ async fn responds(core: &MemberState, node: &RaftNode, voter: MemberId) -> bool 
     bond.request(request, node.timing().election_max).await.is_ok()
 }
 
-async fn transfer(node: &RaftNode, to: MemberId, must_be: bool) -> Result<(), Error> {
+async fn transfer(node: &RaftNode, to: MemberId, must_be: bool) -> Result<(), OperateError> {
     node.transfer_to(to).await.map_err(|error| match error {
-        ChangeError::NotLeader { .. } => Error::NotLeader,
-        ChangeError::Stopped => Error::GroupTerminated,
-        ChangeError::Busy | ChangeError::Impossible(_) | ChangeError::Discarded => Error::Timeout,
+        ChangeError::NotLeader { .. } => OperateError::NotLeader,
+        ChangeError::Stopped => OperateError::GroupTerminated,
+        ChangeError::Busy | ChangeError::Impossible(_) | ChangeError::Discarded => {
+            OperateError::Timeout
+        }
     })?;
 
     let other = must_be && node.view().borrow().leader != Some(to);
-    if other { Err(Error::Timeout) } else { Ok(()) }
+    if other { Err(OperateError::Timeout) } else { Ok(()) }
 }

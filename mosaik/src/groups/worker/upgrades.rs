@@ -22,7 +22,7 @@ use crate::{
             },
             state::{LogPayload, RestoreError, retained::apply_log},
         },
-        types::{error::Error, ids::IncarnationId, index::Term},
+        types::{error::OperateError, ids::IncarnationId, index::Term},
     },
     id::PeerId,
 };
@@ -40,7 +40,7 @@ pub(super) enum UpgradeStep {
     /// Nothing, until the next event or this time.
     Wait(Option<Instant>),
     /// Passes the leadership to one of these members, and sends the result.
-    Transfer(Vec<PeerId>, oneshot::Sender<Result<(), Error>>),
+    Transfer(Vec<PeerId>, oneshot::Sender<Result<(), OperateError>>),
 }
 
 #[derive(Debug, Default)]
@@ -53,7 +53,7 @@ pub(super) struct Upgrades {
     /// The earliest time at which an outdated leader again passes the leadership to an unchanged voter.
     hand_back_at: Option<Instant>,
     /// Receives the result of the last transfer.
-    transfer: Option<oneshot::Receiver<Result<(), Error>>>,
+    transfer: Option<oneshot::Receiver<Result<(), OperateError>>>,
     /// The end of an operator's request for the switch.
     requested_until: Option<Instant>,
     /// The number of voters of the incarnation that this member has left last.
@@ -423,7 +423,7 @@ mod tests {
         };
         assert!(matches!(upgrades.transfer_to(Vec::new(), now), UpgradeStep::Wait(Some(_))));
 
-        done.send(Err(Error::Timeout)).unwrap();
+        done.send(Err(OperateError::Timeout)).unwrap();
         assert!(upgrades.retry_at.unwrap() <= now + RETRY / 10);
         assert!(matches!(upgrades.transfer_to(Vec::new(), now), UpgradeStep::Transfer(..)));
     }

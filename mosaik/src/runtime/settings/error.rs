@@ -2,7 +2,7 @@
 
 use std::{io, net::SocketAddr, path::PathBuf};
 
-use crate::network::{NetworkError, RoleError};
+use crate::network::{Error as NetworkError, RoleError};
 
 /// A setting that cannot be understood or contradicts another one. Nothing was started.
 #[derive(Debug, thiserror::Error)]

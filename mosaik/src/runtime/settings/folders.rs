@@ -12,7 +12,7 @@ use std::{
 use super::error::SettingsError;
 use crate::{
     id::NetworkId,
-    network::NetworkError,
+    network::Error as NetworkError,
     system::{disk::write_line, text},
 };
 

@@ -237,13 +237,6 @@ struct Ordered {
 }
 
 #[test]
-fn errors_of_both_versions_of_postcard_convert() {
-    let old = postcard_1::Error::SerializeSeqLengthUnknown;
-    assert_eq!(EncodeError::from(old), EncodeError::LengthUnknown);
-    assert_eq!(EncodeError::from(PostcardError::SeqLengthUnknown), EncodeError::LengthUnknown);
-}
-
-#[test]
 fn ordered_values_encode_as_in_postcard() {
     let named = Shape::Named { text: "ä".into(), more: Some(Box::new(Shape::Unit)) };
     let value = Ordered {

@@ -10,7 +10,7 @@ use crate::{
     id::{StreamId, UniqueId},
     schema::{Datum, Payload},
     streams::{
-        ChannelConditions, Criteria, Preference, Streams,
+        ChannelConditions, Preference, Streams,
         codec::{Codec, name_of},
         config,
         declared::{DeclaredItemType, TypeOptions},
@@ -155,13 +155,6 @@ impl<D> Builder<'_, D, Named<D>> {
 }
 
 impl<D, S> Builder<'_, D, S> {
-    #[deprecated(note = "has no effect: remove it, and filter the items that are received")]
-    #[doc(hidden)]
-    pub fn with_criteria(mut self, criteria: Criteria) -> Self {
-        self.options.config.criteria = criteria;
-        self
-    }
-
     /// Subscribes only to producers for which the predicate holds; several must all hold. Checked
     /// again whenever the producer's record changes, or tickets that it names have arrived: one
     /// that does not pass any more is left.

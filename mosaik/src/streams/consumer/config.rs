@@ -6,7 +6,7 @@ use crate::{
     eligibility::{Preferences, Require, Requirements},
     id::{StreamId, UniqueId},
     schema::sealed::ZoneLabel,
-    streams::{Criteria, config::BackoffFactory, producer::OnlineWhen},
+    streams::{config::BackoffFactory, producer::OnlineWhen},
     tickets::{TicketValidator, ZoneRef},
 };
 
@@ -20,8 +20,6 @@ pub struct ConsumerConfig {
     pub(in crate::streams) name: Arc<str>,
     /// The name, unless it is only the first digits of the id.
     pub(in crate::streams) intent: Option<Arc<str>>,
-    #[doc(hidden)]
-    pub criteria: Criteria,
     /// Predicates that a producer must all satisfy.
     #[debug("{}", require.len())]
     pub require: Vec<Require>,
@@ -53,7 +51,6 @@ impl ConsumerConfig {
             stream_id,
             name: stream_id.name().into(),
             intent: None,
-            criteria: Criteria::default(),
             require: Vec::new(),
             ticket_validators: Vec::new(),
             zone: None,

@@ -288,7 +288,6 @@ impl Subscription {
             version: VERSION,
             stream: config.stream_id,
             fingerprint: self.core.schema.as_ref().map(|schema| schema.fingerprint()),
-            criteria: config.criteria.clone(),
             slot: slot.id(),
             consumer: self.core.id,
             from,
@@ -314,7 +313,6 @@ impl Subscription {
         let channel = Arc::new(Channel {
             stream: self.core.config.stream_id,
             name: self.core.config.name.clone(),
-            criteria: self.core.config.criteria.clone(),
             producer: *entry.id(),
             consumer: self.context.transport.id(),
             stats: Stats::new(),

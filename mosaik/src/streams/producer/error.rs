@@ -37,10 +37,6 @@ pub enum SendError<D> {
     },
 }
 
-/// The published name of [`SendError`].
-#[doc(hidden)]
-pub type Error<D> = SendError<D>;
-
 impl<D> SendError<D> {
     /// The item that was not sent.
     pub fn into_datum(self) -> Option<D> {

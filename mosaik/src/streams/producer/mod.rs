@@ -42,7 +42,7 @@ pub(crate) use self::tap::ProducerTap;
 pub use self::{
     builder::{Builder, BySerde, Named, Unnamed},
     config::{OnLag, ProducerConfig},
-    error::{BuilderError, Error, SendError},
+    error::{BuilderError, SendError},
 };
 pub(super) use self::{
     config::OnlineWhen, core::ProducerState, subscriber::Subscriber, undelivered::UndeliveredSink,

@@ -207,7 +207,6 @@ impl Worker {
         let channel = Arc::new(Channel {
             stream: config.stream_id,
             name: config.name.clone(),
-            criteria: request.criteria,
             producer: self.local,
             consumer: *peer.id(),
             stats: Stats::new(),

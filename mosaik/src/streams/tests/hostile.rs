@@ -6,7 +6,6 @@ use super::*;
 use crate::{
     id::UniqueId,
     streams::{
-        criteria::Criteria,
         producer::OnLag,
         protocol::{ConsumerMessage, From, ProducerMessage, RESPONSE_LIMIT, Subscribe, VERSION},
     },
@@ -51,7 +50,6 @@ impl Raw {
             version: VERSION,
             stream,
             fingerprint: None,
-            criteria: Criteria::default(),
             slot: slot.id(),
             consumer,
             from,

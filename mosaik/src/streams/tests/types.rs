@@ -126,5 +126,4 @@ fn handles_and_futures_have_their_auto_traits() {
     future(|when| when.online());
     future(|when| when.subscribed());
     sent(|producer| producer.send(Opaque(0.into())));
-    let _ = StreamDef::<u64>::new().with_stream_id(StreamId::from("x"));
 }

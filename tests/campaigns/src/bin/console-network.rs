@@ -12,10 +12,10 @@ use anyhow::{Context, bail};
 use clap::Parser;
 use futures::StreamExt;
 use mosaik::{
-    Group, GroupKey, Network,
+    Group, Network,
     collections::Map,
     console::{Config, Console},
-    groups::Quorum,
+    groups::{GroupKey, Quorum},
 };
 use mosaik_examples::input;
 use mosaik_tests::{eventually, lone, secs, unique_name};

@@ -8,8 +8,8 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use mosaik::{
-    GroupKey, Network, PeerId,
-    groups::{BackupError, Group},
+    Network, PeerId,
+    groups::{BackupError, Group, GroupKey},
     inspect::Inspector,
     network::{NetworkBuilder, RotatedKeys},
     testing::{DiskFaults, Faults, Simulation, reconfigure},

@@ -10,8 +10,8 @@ use std::{
 
 use anyhow::{Context, anyhow, bail, ensure};
 use mosaik::{
-    GroupId, GroupKey, PeerId,
-    groups::{Consistency, Index, MemberRefusal},
+    GroupId, PeerId,
+    groups::{Consistency, GroupKey, Index, MemberRefusal},
     inspect::{GroupOverview, MemberOverview, Overview, Survey},
     primitives::ShortFmtExt,
 };

@@ -2,7 +2,7 @@
 
 use anyhow::Context;
 use mosaik::{
-    GroupKey,
+    groups::GroupKey,
     inspect::{CursorChange, CursorReport},
 };
 use serde_json::json;

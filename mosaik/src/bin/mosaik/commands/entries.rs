@@ -4,8 +4,9 @@ use std::{io, io::Write, time::Duration};
 
 use anyhow::{Context, ensure};
 use mosaik::{
-    GroupKey, PeerId,
+    PeerId,
     futures::{StreamExt, TryFutureExt},
+    groups::GroupKey,
     inspect::{
         CollectionUpdate, CollectionView, EntryChange, EntryQuery, GroupOverview, InspectError,
         MemberStatus, Overview, VersionedEntries,

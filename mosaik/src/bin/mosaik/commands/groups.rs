@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use mosaik::{
-    GroupId, GroupKey, PeerId,
-    groups::{MemberRefusal, ResultsReport},
+    GroupId, PeerId,
+    groups::{GroupKey, MemberRefusal, ResultsReport},
     inspect::{
         GroupOverview, GroupStatus, InspectError, Inspector, MemberOverview, MemberRole,
         MemberStatus, Survey, UpgradeOverview,

@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, process::ExitCode};
 
 use anyhow::{Context, bail, ensure};
 use mosaik::{
-    GroupKey, PeerId,
-    groups::Storage,
+    PeerId,
+    groups::{GroupKey, Storage},
     inspect::{
         GroupOverview, MemberOverview, MemberRole, MemberStatus, Overview, ShardedOverview, Survey,
     },

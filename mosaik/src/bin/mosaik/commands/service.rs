@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use anyhow::{Context, ensure};
 use futures::{StreamExt, stream};
 use mosaik::{
-    GroupKey, PeerId,
-    groups::ScrubReport,
+    PeerId,
+    groups::{GroupKey, ScrubReport},
     inspect::{GroupOverview, InspectError, Overview, ShardedOverview, Survey},
 };
 use serde_json::json;

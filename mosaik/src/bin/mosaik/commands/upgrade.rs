@@ -2,7 +2,7 @@
 
 use anyhow::{Context, bail, ensure};
 use mosaik::{
-    GroupKey,
+    groups::GroupKey,
     inspect::{GroupOverview, MemberStatus, Survey},
 };
 use serde_json::{Value, json};

@@ -1,9 +1,6 @@
 //! Names the nodes that attestation refuses, faults of policy documents, and collateral that is about to expire.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::SystemTime,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use mosaik::{
     PeerId,
@@ -40,7 +37,7 @@ pub fn check(observer: &Observer, survey: &Survey) -> Vec<Finding> {
         });
 
     let expiries = survey.reports().filter_map(|(peer, report)| {
-        Some((peer, report.attestation.expiring_collateral(SystemTime::now().into())?))
+        Some((peer, report.attestation.expiring_collateral(mosaik::jiff::Timestamp::now())?))
     });
     let expiries = observer.titles_by_reason(expiries).into_iter().map(|(date, peers)| {
         let text =

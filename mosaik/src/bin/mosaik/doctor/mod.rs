@@ -19,7 +19,7 @@ mod types;
 use std::{collections::BTreeSet, fmt::Display, process::ExitCode};
 
 use mosaik::{
-    network::NetworkError,
+    network::Error as NetworkError,
     private::command::{NodeSettings, interrupted},
 };
 use serde::Serialize;

@@ -71,16 +71,6 @@ impl<T: Value> Cell<T, true> {
         self.port.write_if((current, new), command, Error::Mismatch)
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "succeeds even if nothing was exchanged: use `compare_and_set`")]
-    pub fn compare_exchange(
-        &self,
-        current: Option<T>,
-        new: Option<T>,
-    ) -> Writing<Version, CellExchange<T>> {
-        self.try_exchange(current, new).map(|(version, _)| version)
-    }
-
     /// Like [`Cell::compare_and_set`], and returns false instead of a mismatch.
     ///
     /// # Errors

@@ -164,17 +164,6 @@ impl<K: Key, V: Value> Map<K, V, true> {
         self.port.write_if((key, expected, new), command, Error::Mismatch)
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "succeeds even if nothing was exchanged: use `compare_and_set`")]
-    pub fn compare_exchange(
-        &self,
-        key: K,
-        expected: Option<V>,
-        new: Option<V>,
-    ) -> Writing<Version, (K, Option<V>, Option<V>)> {
-        self.try_exchange(key, expected, new).map(|(version, _)| version)
-    }
-
     /// Like [`Map::compare_and_set`], and returns false instead of a mismatch.
     ///
     /// # Errors

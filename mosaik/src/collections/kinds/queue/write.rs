@@ -81,17 +81,6 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64> PriorityQueue<P, K, V, CAP
         self.port.write_if(key.clone(), command, Error::Mismatch)
     }
 
-    #[doc(hidden)]
-    #[deprecated(note = "succeeds even if nothing was exchanged: use `compare_and_set_value`")]
-    pub fn compare_exchange_value(
-        &self,
-        key: &K,
-        expected: V,
-        new: Option<V>,
-    ) -> Writing<Version, K> {
-        self.try_exchange_value(key, expected, new).map(|(version, _)| version)
-    }
-
     /// Like [`PriorityQueue::compare_and_set_value`], and returns false instead of a mismatch.
     ///
     /// # Errors

@@ -240,21 +240,6 @@ impl<M: StateMachine> Group<M> {
         self.core().results().report()
     }
 
-    /// Does nothing: each member automatically skips a command that panics.
-    ///
-    /// # Errors
-    /// Always: [`OperateError::GroupTerminated`] if the group has ended on this node,
-    /// [`OperateError::NotLeader`] if this node does not lead, else [`OperateError::Unsuitable`].
-    #[deprecated(note = "a command that panics is skipped at once: see `CommandError::Panicked`")]
-    #[doc(hidden)]
-    pub async fn skip(&self, _index: Index) -> Result<(), OperateError> {
-        Err(match self.is_leader() {
-            _ if self.core().is_leaving() => OperateError::GroupTerminated,
-            true => OperateError::Unsuitable(self.core().local(), "no command waits to be skipped"),
-            false => OperateError::NotLeader,
-        })
-    }
-
     /// Leaves the group: transfers leadership, and notifies the leader that this member will not
     /// return. This terminates all handles of the member. Joining again creates a new member.
     /// A member on disk deletes its copy of the state, even if that is the last one.

@@ -47,12 +47,6 @@ pub struct ConsensusConfig {
     /// The interval between a leader's heartbeats. A node sends each peer one heartbeat for all
     /// groups that it leads with the same interval. Default 200 ms.
     pub heartbeat_interval: Duration,
-    #[deprecated(note = "has no effect, since heartbeats have no jitter: remove it")]
-    #[doc(hidden)]
-    pub heartbeat_jitter: Duration,
-    #[deprecated(note = "has no effect: `election_timeout` decides when a leader is replaced")]
-    #[doc(hidden)]
-    pub max_missed_heartbeats: u32,
     /// The shortest time for which a member waits for a leader before it stands for election.
     /// Default 600 ms.
     pub election_timeout: Duration,
@@ -164,12 +158,9 @@ const fn default_replace_after() -> Duration {
 }
 
 impl Default for ConsensusConfig {
-    #[expect(deprecated)]
     fn default() -> Self {
         Self {
             heartbeat_interval: Duration::from_millis(200),
-            heartbeat_jitter: Duration::ZERO,
-            max_missed_heartbeats: 3,
             election_timeout: Duration::from_millis(600),
             election_timeout_jitter: Duration::from_millis(300),
             bootstrap_delay: Duration::from_secs(1),
@@ -330,22 +321,6 @@ impl ConsensusConfigBuilder {
         self
     }
 
-    #[deprecated(note = "has no effect, since heartbeats have no jitter: remove it")]
-    #[doc(hidden)]
-    #[expect(deprecated)]
-    pub fn with_heartbeat_jitter(mut self, jitter: Duration) -> Self {
-        self.0.heartbeat_jitter = jitter;
-        self
-    }
-
-    #[deprecated(note = "has no effect: `election_timeout` decides when a leader is replaced")]
-    #[doc(hidden)]
-    #[expect(deprecated)]
-    pub fn with_max_missed_heartbeats(mut self, missed: u32) -> Self {
-        self.0.max_missed_heartbeats = missed;
-        self
-    }
-
     /// See [`ConsensusConfig::election_timeout`].
     pub fn with_election_timeout(mut self, timeout: Duration) -> Self {
         self.0.election_timeout = timeout;
@@ -456,20 +431,6 @@ mod tests {
             let config = ConsensusConfig::for_round_trip(Duration::from_millis(round_trip));
             assert_eq!(config.check(), Ok(()), "{round_trip} ms");
         }
-    }
-
-    #[test]
-    #[deny(unfulfilled_lint_expectations)]
-    fn settings_without_effect_are_deprecated_and_accepted() {
-        #[expect(deprecated)]
-        let builder = ConsensusConfig::builder().with_heartbeat_jitter(Duration::MAX);
-        #[expect(deprecated)]
-        let config = builder.with_max_missed_heartbeats(0).build().unwrap();
-        #[expect(deprecated)]
-        let jitter = config.heartbeat_jitter;
-        #[expect(deprecated)]
-        let missed = config.max_missed_heartbeats;
-        assert_eq!((jitter, missed), (Duration::MAX, 0));
     }
 
     #[test]

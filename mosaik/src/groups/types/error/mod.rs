@@ -52,14 +52,3 @@ pub enum OperateError {
     #[error("the group may be split; wait for {0}, or evict that id if it is gone for good")]
     Split(crate::id::PeerId),
 }
-
-/// [`OperateError`] under the name that mosaik 0.4 has for a group's errors.
-///
-/// Of the variants in 0.4, only `GroupTerminated` remains. `Unauthorized`, `InvalidGroupKeyProof`,
-/// `Link`, `AlreadyBonded` and `Discovery` were reasons why two members did not bond. They are not
-/// errors here, since the group continues without that bond. Instead,
-/// [`GroupEvent::ConfigMismatch`](crate::groups::GroupEvent::ConfigMismatch) reports differing settings,
-/// [`Bond::terminated`](crate::groups::Bond::terminated) reports why a bond ended, and
-/// [`JoinError`](crate::groups::JoinError) reports why a node cannot join.
-#[doc(hidden)]
-pub type Error = OperateError;

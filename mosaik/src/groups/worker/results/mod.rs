@@ -24,7 +24,7 @@ use super::{
     peers::KnownPeers, spec,
 };
 use crate::groups::{
-    Error, GroupEvent, Index, LeadershipPreference, MemberState,
+    GroupEvent, Index, LeadershipPreference, MemberState, OperateError,
     consensus::autopilot::VotingPreference,
     member::results::{
         NOT_DETERMINISTIC, PeerResults, ResultsClaim, ResultsEntry, ResultsState, SuccessionView,
@@ -279,11 +279,16 @@ impl ResultsKeeper {
     }
 
     /// At the leader: opens a closed group. The caller may have stopped waiting.
-    pub(super) fn accept(&mut self, cx: &WorkerContext, done: oneshot::Sender<Result<(), Error>>) {
+    pub(super) fn accept(
+        &mut self,
+        cx: &WorkerContext,
+        done: oneshot::Sender<Result<(), OperateError>>,
+    ) {
         let Some(leadership) =
             self.leadership.as_mut().filter(|leadership| leadership.claim.is_closed)
         else {
-            let _ = done.send(Err(Error::Unsuitable(cx.core.local(), "its group is not closed")));
+            let _ = done
+                .send(Err(OperateError::Unsuitable(cx.core.local(), "its group is not closed")));
             return;
         };
 
@@ -294,7 +299,7 @@ impl ResultsKeeper {
         cx.core.tasks().spawn("groups.accept", async move {
             let opened =
                 timeout(limit, states.wait_for(|state| state.confirmation.is_confirmed())).await;
-            let _ = done.send(opened.map(drop).or(Err(Error::Timeout)));
+            let _ = done.send(opened.map(drop).or(Err(OperateError::Timeout)));
         });
     }
 }

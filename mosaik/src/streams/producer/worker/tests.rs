@@ -8,7 +8,6 @@ use super::{super::ProducerConfig, *};
 use crate::{
     discovery::credential::Ticket,
     streams::{
-        criteria::Criteria,
         protocol::VERSION,
         tests::{
             dated::{Dated, valid_until},
@@ -42,7 +41,6 @@ async fn expiry_check_uses_the_renewed_ticket() {
         version: VERSION,
         stream: "stream".into(),
         fingerprint: None,
-        criteria: Criteria::default(),
         slot: 1,
         consumer: 1,
         from: From::Retained,

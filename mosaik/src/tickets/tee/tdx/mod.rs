@@ -108,13 +108,6 @@ impl Tdx {
         Self::baseline(MeasurementsCriteria::new())
     }
 
-    /// The same as [`new`](Self::new).
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn empty() -> Self {
-        Self::new()
-    }
-
     /// Requires these measurements.
     #[must_use]
     pub const fn baseline(criteria: MeasurementsCriteria) -> Self {

@@ -1,6 +1,6 @@
 //! A ticket of a trust domain, taken apart.
 
-use std::{fmt, time::Duration};
+use std::time::Duration;
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,6 @@ use crate::{
         refusal::TeeRefusal,
         statement::{Statement, TicketBody, decode_strictly},
     },
-    util::fmt::Pretty,
 };
 
 /// A ticket or a quote that cannot be read.
@@ -28,14 +27,6 @@ pub enum TdxTicketError {
     /// It has not the form of such a ticket, or of a quote.
     #[error("the ticket or quote is malformed")]
     InvalidFormat,
-    /// Never returned, since a [`Tdx`](super::Tdx) verifies quotes; kept for source compatibility.
-    #[doc(hidden)]
-    #[error("the quote is not signed by a processor of Intel")]
-    QuoteVerificationFailed,
-    /// Never returned, since a [`Tdx`](super::Tdx) checks dates; kept for source compatibility.
-    #[doc(hidden)]
-    #[error("the ticket has expired")]
-    TicketExpired,
     /// The processor has signed data that does not match the ticket.
     #[error("the quote was made for another ticket")]
     InvalidReportData,
@@ -85,14 +76,6 @@ impl TdxTicket {
     #[must_use]
     pub fn is_for_network(&self, network: &NetworkId) -> bool {
         *PeerEntry::new(*network, self.statement.peer).network_tag() == self.statement.network
-    }
-
-    /// Returns the tag of the network that the ticket is for. Like entries, tickets do not carry the
-    /// network's id but a tag that is derived from it.
-    #[must_use]
-    #[deprecated = "this is not the network's id, which is secret: use `is_for_network`"]
-    pub fn network_id(&self) -> &NetworkId {
-        &self.statement.network
     }
 
     /// Returns the date at which the peer started, by its own clock.
@@ -157,15 +140,5 @@ impl TryFrom<&[u8]> for TdxTicket {
 impl From<TdxTicket> for Ticket {
     fn from(ticket: TdxTicket) -> Self {
         ticket.ticket
-    }
-}
-
-impl fmt::Debug for Pretty<'_, TdxTicket> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ticket = self.0;
-        writeln!(f, "peer: {}", ticket.peer_id())?;
-        writeln!(f, "quoted at: {}", ticket.quoted_at())?;
-        writeln!(f, "expires: {}", ticket.expiration())?;
-        write!(f, "{:#?}", ticket.measurements())
     }
 }

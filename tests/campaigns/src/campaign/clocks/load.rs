@@ -8,9 +8,9 @@ use std::{
 
 use mosaik::jiff::{SignedDuration, Timestamp};
 use mosaik::{
-    GroupKey, Network,
+    Network,
     collections::{ConnectStruct, LockGuard, Locks, Topic},
-    groups::{ApplyContext, ClientOf, Connect, Offset},
+    groups::{ApplyContext, ClientOf, Connect, GroupKey, Offset},
 };
 use tokio::time::sleep;
 

@@ -3,10 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::BoxFuture;
-use mosaik::{
-    GroupKey,
-    groups::{Offset, When},
-};
+use mosaik::groups::{GroupKey, Offset, When};
 
 pub(super) const NAME: &str = "campaign.bank";
 pub(super) const TICK: Duration = Duration::from_secs(5);

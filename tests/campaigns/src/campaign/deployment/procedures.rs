@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use anyhow::{Context, Result, ensure};
 use mosaik::{
-    GroupId, GroupKey, PeerId,
-    groups::{Consistency, KeptResponses},
+    GroupId, PeerId,
+    groups::{Consistency, GroupKey, KeptResponses},
     network::{NetworkBuilder, RotatedKeys},
     testing::Faults,
     tickets::PolicyDocument,

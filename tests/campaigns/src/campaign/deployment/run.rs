@@ -5,7 +5,7 @@ use std::{cell::Cell, collections::BTreeSet, convert::identity, time::Duration};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use futures::future::join_all;
 use mosaik::{
-    GroupKey,
+    groups::GroupKey,
     inspect::{GroupOverview, Inspector, Survey},
     testing::{DiskCondition, DiskFaults, Faults, LinkQuality, Simulation},
 };

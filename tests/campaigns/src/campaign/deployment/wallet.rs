@@ -4,7 +4,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Context, Result, ensure};
 use mosaik::{
-    GroupKey, Network,
+    Network,
+    groups::GroupKey,
     imbl::OrdMap,
     inspect::ServiceBackup,
     network::NetworkBuilder,
