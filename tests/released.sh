@@ -42,6 +42,8 @@ check_programs() {
         tar -c --null -T - | tar -xm -C "$folder"
     git archive "$RELEASE" "${programs[@]}" | tar -xm -C "$folder"
     patch -s -p1 -d "$folder" <tests/released/upgrade.patch
+    # The guide's tests include the shop, whose state keeps its dates of chrono.
+    sed -i '/^\[dev-dependencies\]/a chrono.workspace = true' "$folder/tests/Cargo.toml"
 
     echo '#![allow(missing_docs)] mod guide;' >"$folder/tests/extended/main.rs"
     cargo check --manifest-path "$folder/Cargo.toml" --workspace \
