@@ -39,8 +39,7 @@ pub(crate) fn expand(
 
 fn crate_option(attribute: &TokenStream) -> Option<syn::Path> {
     let tokens = Vec::from_iter(attribute.clone());
-    let mut options =
-        tokens.split(|token| matches!(token, TokenTree::Punct(it) if it.as_char() == ','));
+    let mut options = tokens.split(is_comma);
     options.find_map(|option| match option {
         [TokenTree::Ident(key), TokenTree::Punct(is), path @ ..]
             if key == "crate" && is.as_char() == '=' =>
@@ -156,9 +155,7 @@ impl VisitMut for Resolver {
 fn conditional(meta: &Meta) -> Option<(TokenStream, Punctuated<Meta, Token![,]>)> {
     let list = meta.require_list().ok().filter(|list| list.path.is_ident("cfg_attr"))?;
     let mut tokens = list.tokens.clone().into_iter();
-    let condition = tokens
-        .by_ref()
-        .take_while(|token| !matches!(token, TokenTree::Punct(it) if it.as_char() == ','));
+    let condition = tokens.by_ref().take_while(|token| !is_comma(token));
     Some((condition.collect(), Punctuated::parse_terminated.parse2(tokens.collect()).ok()?))
 }
 
@@ -167,4 +164,8 @@ fn is_own(meta: &Meta) -> bool {
         Some((_, inner)) => inner.iter().any(is_own),
         None => OWN.iter().any(|name| meta.path().is_ident(name)),
     }
+}
+
+fn is_comma(token: &TokenTree) -> bool {
+    matches!(token, TokenTree::Punct(punct) if punct.as_char() == ',')
 }
