@@ -38,8 +38,8 @@ pub(crate) enum MemberRequest {
     ReplayIn(ReplayBatch, u8),
     /// Sets the date back, or continues the time of a backup. The response is a `ResetResponse`.
     ResetTime { backup: Option<LogTime> },
-    /// From an older leader to any member. The response is the level of its readers.
-    ReaderLevel,
+    /// Not sent, like `Retired`.
+    RetiredReaderLevel,
     /// The response is an `UpkeepResponse`.
     Upkeep(UpkeepRequest),
     /// To any member. The response is its `ScrubProgress`.

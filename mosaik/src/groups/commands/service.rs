@@ -16,7 +16,6 @@ use super::{
 };
 use crate::groups::{
     Access,
-    compat::FeatureLevel,
     consensus::{
         bonds::RequestHandler,
         raft::{ProposalHandle, RaftNode, transmission_limit},
@@ -149,14 +148,15 @@ impl MemberService {
                 self.append(&node, payload).await
             }
             MemberRequest::Forward(run) => self.forward(&node, from, run).await,
-            MemberRequest::ReaderLevel => Ok(encode(&FeatureLevel::OF_READERS)),
             MemberRequest::Upkeep(request) => {
                 let response =
                     Box::pin(super::upkeep::log_as_leader(&self.core, &node, request)).await;
                 Ok(encode(&response?))
             }
             MemberRequest::ScrubProgress => Ok(encode(&ScrubProgress::of(&self.core))),
-            MemberRequest::Retired => Err(RequestRefusal::Malformed.into()),
+            MemberRequest::Retired | MemberRequest::RetiredReaderLevel => {
+                Err(RequestRefusal::Malformed.into())
+            }
             MemberRequest::HistoryFor(theirs) => {
                 let summary = node.inspect(move |applier: &ReplicaApplier| {
                     applier.replica().summary_for(&theirs)

@@ -9,15 +9,11 @@ use super::{
     request_error::GroupRequestError,
     requests::{MemberRequest, encode, leader_response},
 };
-use crate::{
-    groups::{
-        Access, MemberState, OperateError,
-        compat::FeatureLevel,
-        consensus::raft::RaftNode,
-        member::time::{estimate::MAX_SLEWED, micros},
-        replica::state::{Control, LogPayload, LogTime, Replica},
-    },
-    id::PeerId,
+use crate::groups::{
+    Access, MemberState, OperateError,
+    consensus::raft::RaftNode,
+    member::time::{estimate::MAX_SLEWED, micros},
+    replica::state::{Control, LogPayload, LogTime, Replica},
 };
 
 /// The furthest that an operator may raise tokens, which cannot be undone.
@@ -28,10 +24,6 @@ const MAX_AHEAD_US: u64 = 100 * 365 * 86_400_000_000;
 pub(crate) enum ResetResponse {
     /// The date has gone back by this many microseconds.
     Done(u64),
-    /// From an older leader: this peer, or a reader of it, would skip the entry.
-    HeldBack(PeerId),
-    /// From an older leader: the level of this voter is unknown.
-    Disconnected(PeerId),
 }
 
 /// Passes the time in the replica's log to the member's clock. Returns true if it was reset.
@@ -64,12 +56,6 @@ pub(crate) async fn reset(
 
     match core.tasks().until_cancelled(timeout(core.limit(), request)).await {
         Some(Ok(Ok(ResetResponse::Done(by_us)))) => Ok(Duration::from_micros(by_us)),
-        Some(Ok(Ok(ResetResponse::HeldBack(peer)))) => {
-            Err(OperateError::Unsuitable(peer, FeatureLevel::HOLDS_BACK))
-        }
-        Some(Ok(Ok(ResetResponse::Disconnected(peer)))) => {
-            Err(OperateError::Unsuitable(peer, "it is not connected; start or replace it first"))
-        }
         Some(Ok(Err(error))) => {
             tracing::info!(group = %core.config().id.fmt_short(), %error, "a reset of the time has failed");
             Err(OperateError::Timeout)

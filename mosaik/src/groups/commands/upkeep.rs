@@ -9,16 +9,12 @@ use super::{
     request_error::GroupRequestError,
     requests::{MemberRequest, encode, leader_response},
 };
-use crate::{
-    groups::{
-        Access,
-        compat::FeatureLevel,
-        consensus::raft::RaftNode,
-        member::state::MemberState,
-        replica::state::{Control, LogPayload, OperatorMarks, ScrubScope},
-        types::error::OperateError,
-    },
-    id::PeerId,
+use crate::groups::{
+    Access,
+    consensus::raft::RaftNode,
+    member::state::MemberState,
+    replica::state::{Control, LogPayload, OperatorMarks, ScrubScope},
+    types::error::OperateError,
 };
 
 /// Each may be repeated.
@@ -28,8 +24,12 @@ pub(crate) enum UpkeepRequest {
     SetFrozen(bool),
 }
 
-/// The marks after the entry, or a peer for which an older leader holds it back.
-pub(crate) type UpkeepResponse = Result<OperatorMarks, PeerId>;
+/// The leader's response to an [`UpkeepRequest`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) enum UpkeepResponse {
+    /// The marks after the entry.
+    Done(OperatorMarks),
+}
 
 /// Returns once the entry is committed, also across a change of leader.
 pub(crate) async fn request(
@@ -39,7 +39,7 @@ pub(crate) async fn request(
     let attempts = async {
         loop {
             match send(core, request).await {
-                Ok(response) => return response,
+                Ok(UpkeepResponse::Done(marks)) => return marks,
                 Err(error) => tracing::debug!(?request, %error, "the request is repeated"),
             }
             sleep(core.config().consensus().heartbeat_interval).await;
@@ -47,8 +47,7 @@ pub(crate) async fn request(
     };
 
     let response = core.tasks().until_cancelled(timeout(3 * core.limit(), attempts)).await;
-    let response = response.ok_or(OperateError::GroupTerminated)?.or(Err(OperateError::Timeout))?;
-    response.map_err(|peer| OperateError::Unsuitable(peer, FeatureLevel::HOLDS_BACK))
+    response.ok_or(OperateError::GroupTerminated)?.or(Err(OperateError::Timeout))
 }
 
 async fn send(
@@ -93,5 +92,5 @@ pub(super) async fn log_as_leader(
         .await?
         .committed()
         .await?;
-    Ok(Ok(*upkeep.marks.borrow()))
+    Ok(UpkeepResponse::Done(*upkeep.marks.borrow()))
 }

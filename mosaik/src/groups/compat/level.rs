@@ -11,10 +11,4 @@ impl FeatureLevel {
     pub(crate) const CURRENT: Self = Self(4);
     /// The protocol of a node that announces a level, in the text of a refusal.
     pub(crate) const ANNOUNCED: &str = "that of 0.1.4 or later";
-    /// Follows the id of a member for which a leader of 0.1.4 holds an operator's request back.
-    pub(crate) const HOLDS_BACK: &str =
-        "it or a reader of it runs an earlier release of mosaik; upgrade it first";
-    /// The response to a leader of 0.1.4 that asks whether a member's readers lack hashed keys, and for
-    /// their level.
-    pub(crate) const OF_READERS: (bool, Option<Self>) = (false, Some(Self::CURRENT));
 }
