@@ -52,9 +52,7 @@ pub(crate) struct ClientGreeting {
     /// The agreed format, as far as the client knows it.
     pub(crate) format: Option<FormatId>,
     /// The proof of a newer key, if the client has two.
-    #[serde(deserialize_with = "crate::schema::or_default")]
     pub(crate) newer_proof: Option<KeyProof>,
-    #[serde(deserialize_with = "crate::schema::or_default")]
     pub(crate) level: Option<FeatureLevel>,
 }
 
@@ -107,7 +105,6 @@ pub(crate) enum ClientRequest {
         client: PeerId,
         request: Bytes,
         /// The client's tickets, which the leader cannot fetch from it.
-        #[serde(deserialize_with = "crate::schema::or_default")]
         tickets: Vec<Ticket>,
     },
     /// To a member whose status has `read_types`.

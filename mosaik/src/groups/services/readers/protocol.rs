@@ -44,12 +44,9 @@ pub(crate) enum TailRequest {
 pub(crate) struct TailEnvelope {
     pub(crate) request: TailRequest,
     /// Always true.
-    #[serde(deserialize_with = "crate::schema::or_default")]
     pub(crate) reads_hashed_keys: bool,
     /// The reader's replica, with a request for entries.
-    #[serde(deserialize_with = "crate::schema::or_default")]
     pub(crate) mark: Option<LogMark>,
-    #[serde(deserialize_with = "crate::schema::or_default")]
     pub(crate) level: Option<FeatureLevel>,
 }
 
@@ -67,8 +64,7 @@ pub(crate) enum TailResponse {
         page: LogPage,
         leader: PeerId,
         term: Term,
-        /// `None` from an older member.
-        #[serde(deserialize_with = "crate::schema::or_default")]
+        /// Never `None`.
         timing: Option<PageTiming>,
     },
     /// The reader has applied entries that the group has lost.

@@ -110,7 +110,6 @@ pub(crate) fn serve_log(core: &Arc<MemberState>, access: &Arc<ClientAccess>) {
             if has_capacity {
                 let core = core?;
                 response = match decode_message(&request) {
-                    Ok(TailEnvelope { level: None, .. }) => Some(refuse_release(&core, reader)),
                     Ok(TailEnvelope { request, mark, .. }) => {
                         respond(&core, &kept, request, mark).await
                     }
@@ -142,14 +141,6 @@ fn admit_reader(core: &MemberState, reader: PeerId, warning: &Once) -> bool {
         });
     }
     has_capacity
-}
-
-fn refuse_release(core: &MemberState, reader: PeerId) -> TailResponse {
-    if core.health().should_log_rejection("reader") {
-        let config = core.config();
-        tracing::warn!(group = %config.id.fmt_short(), peer = %reader.fmt_short(), "{} refuses a reader of an earlier release; upgrade mosaik there", config.title.name);
-    }
-    TailResponse::Mismatch
 }
 
 /// Returns `None` while the member cannot serve.

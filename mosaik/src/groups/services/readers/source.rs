@@ -115,8 +115,7 @@ impl TailSource {
         }
 
         if let Ok(TailResponse::Entries { page, leader, timing, .. }) = &response {
-            self.current_at =
-                timing.map_or(Some(Instant::now()), |timing| timing.current_at(started));
+            self.current_at = timing.and_then(|timing| timing.current_at(started));
             self.move_at = (*leader == member).then(|| self.move_at.unwrap_or(started));
             self.backoff.reset();
             if page.is_last {
