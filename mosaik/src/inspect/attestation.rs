@@ -28,7 +28,7 @@ pub struct AttestationReport {
     /// The nodes that have failed their last check by attestation, at most 256. It may be one of them itself.
     pub refusals: Vec<AccessRecord>,
     /// The fingerprint of its storage key, if it has one.
-    #[serde(default, deserialize_with = "schema::or_default")]
+    #[serde(default)]
     pub storage_key: Option<[u8; 12]>,
 }
 

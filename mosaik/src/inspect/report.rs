@@ -15,7 +15,7 @@ use super::{
 use crate::{
     discovery::MAX_ROLES,
     groups::{
-        MemberRefusal, Quorum, ResultsReport, StateReport, Storage, TimeReport, UpgradeStatus,
+        Quorum, ResultsReport, StateReport, TimeReport, UpgradeStatus,
         handles::report::ServiceDelay,
     },
     id::{GroupId, PeerId, StreamId},
@@ -82,7 +82,7 @@ pub struct NodeReport {
     /// Its measurements and policies, and the nodes that its attestation refuses.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub attestation: AttestationReport,
-    /// The memory of its process; `None` except on Linux, and from a node of a release that does not report it.
+    /// The memory of its process; `None` except on Linux.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub memory: Option<MemoryReport>,
     /// The sharded services of which it is a host, at most 64.
@@ -109,45 +109,25 @@ pub(super) struct ReportExtension {
     node: Option<NodeHealthReport>,
     members: Vec<MemberHealthReport>,
     handler_errors: Vec<u64>,
-    #[serde(deserialize_with = "schema::or_default")]
     upgrades: BTreeMap<GroupId, UpgradeStatus>,
-    #[serde(deserialize_with = "schema::or_default")]
     services: BTreeMap<GroupId, ServicesReport>,
-    #[serde(deserialize_with = "schema::or_default")]
     results: BTreeMap<GroupId, ResultsReport>,
-    #[serde(deserialize_with = "schema::or_default")]
     times: BTreeMap<GroupId, TimeReport>,
-    #[serde(deserialize_with = "schema::or_default")]
     states: BTreeMap<GroupId, StateReport>,
-    #[serde(deserialize_with = "schema::or_default")]
     departed: BTreeMap<PeerId, String>,
-    #[serde(deserialize_with = "schema::or_default")]
     client_outages: BTreeMap<GroupId, String>,
-    #[serde(deserialize_with = "schema::or_default")]
     delays: BTreeMap<GroupId, Vec<ServiceDelay>>,
-    #[serde(deserialize_with = "schema::or_default")]
     rotations: Vec<RotationReport>,
-    #[serde(deserialize_with = "schema::or_default")]
     dry_runs: Vec<AccessRecord>,
-    #[serde(deserialize_with = "schema::or_default")]
     pipelines: BoundedList<PipelineReport, MAX_REPORTED>,
-    #[serde(deserialize_with = "schema::or_default")]
     roles: BoundedList<RoleReport, MAX_ROLES>,
-    #[serde(deserialize_with = "schema::or_default")]
     clients: BTreeMap<GroupId, ClientReport>,
-    #[serde(deserialize_with = "schema::or_default")]
     tcp_peers: Vec<PeerId>,
-    #[serde(deserialize_with = "schema::or_default")]
     tcp_fallbacks: BTreeMap<PeerId, String>,
-    #[serde(deserialize_with = "schema::or_default")]
     operations: BTreeMap<GroupId, OperationReport>,
-    #[serde(deserialize_with = "schema::or_default")]
     backlogs: BTreeMap<StreamId, BacklogReport>,
-    #[serde(deserialize_with = "schema::or_default")]
     attestation: AttestationReport,
-    #[serde(deserialize_with = "schema::or_default")]
     memory: Option<MemoryReport>,
-    #[serde(deserialize_with = "schema::or_default")]
     hosts: BoundedList<HostReport, { shards::MAX_REPORTED }>,
     #[serde(deserialize_with = "schema::or_default")]
     unopened: BTreeMap<GroupId, Option<String>>,
@@ -157,47 +137,9 @@ pub(super) struct ReportExtension {
     blocking_cursors: BTreeMap<GroupId, Vec<super::BlockingCursor>>,
 }
 
-/// Reads the values of a producer of the previous release, which sends them only as text.
-fn backlog_from_text(producer: &ProducerReport) -> BacklogReport {
-    let options = &producer.declaration.options;
-    let stalled = options.get("stalled").map_or("", String::as_str);
-    let stalled = BTreeSet::from_iter(stalled.split(", "));
-    let consumers = producer.subscriptions.iter().map(|subscription| subscription.consumer);
-    BacklogReport {
-        stalled: consumers
-            .filter(|peer| stalled.contains(&*peer.fmt_short().to_string()))
-            .collect(),
-        empty_share_groups: options
-            .get("empty_share_groups")
-            .and_then(|count| count.parse().ok())
-            .unwrap_or(0),
-    }
-}
-
 /// Returns a member's values as they travel. Only the text of its declaration names [`Quorum::Majority`].
 fn operation_on_wire(member: &MemberReport) -> OperationReport {
     OperationReport { quorum: member.operation.quorum.on_wire(), ..member.operation.clone() }
-}
-
-/// Reads the values of a member of the previous release, which sends them only as text.
-fn operation_from_text(member: &MemberReport) -> OperationReport {
-    let options = &member.declaration.options;
-    let founders = options.get("quorum").and_then(|quorum| quorum.strip_prefix("strict "));
-    OperationReport {
-        quorum: founders
-            .and_then(|count| count.parse().ok())
-            .map_or(Quorum::Elastic, Quorum::Strict),
-        storage: match options.get("storage").map(String::as_str) {
-            Some("disk") => Storage::Disk,
-            _ => Storage::Memory,
-        },
-        has_dry_run: options.contains_key("dry_run"),
-        refusal: match options.contains_key("frozen") {
-            true => Some(MemberRefusal::Frozen),
-            false => (!member.is_online).then_some(MemberRefusal::Offline),
-        },
-        scrub_error: options.get("unscrubbed").cloned(),
-    }
 }
 
 /// A list with a limit, since its elements take far more memory than bytes.
@@ -289,8 +231,7 @@ impl ReportExtension {
             member.results = self.results.remove(&member.declaration.id);
             member.state = self.states.remove(&member.declaration.id);
             member.time = self.times.remove(&member.declaration.id);
-            let operation = self.operations.remove(&member.declaration.id);
-            member.operation = operation.unwrap_or_else(|| operation_from_text(member));
+            member.operation = self.operations.remove(&member.declaration.id).unwrap_or_default();
             if member
                 .declaration
                 .options
@@ -302,8 +243,7 @@ impl ReportExtension {
         }
 
         for producer in &mut report.producers {
-            let backlog = self.backlogs.remove(&producer.declaration.id);
-            producer.backlog = backlog.unwrap_or_else(|| backlog_from_text(producer));
+            producer.backlog = self.backlogs.remove(&producer.declaration.id).unwrap_or_default();
         }
         for (handler, errors) in report.handlers.iter_mut().zip(self.handler_errors) {
             handler.errors = Some(errors);
@@ -428,35 +368,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn extension_without_upgrades_is_read_in_both_directions() {
-        let earlier = (None::<NodeHealthReport>, vec![MemberHealthReport::default()], vec![7_u64]);
-        let mut extension: ReportExtension =
-            schema::decode_prefix(&schema::encode(&earlier).unwrap()).unwrap();
-        assert!(extension.handler_errors == [7] && extension.upgrades.is_empty());
-
-        let status = schema::encode(&(1_u32, "old", 2_u32, "new", Vec::<u8>::new())).unwrap();
-        extension.upgrades.insert(GroupId::zero(), schema::decode(&status).unwrap());
-        let bytes = schema::encode(&extension).unwrap();
-        assert_eq!(schema::decode_prefix(&bytes), Ok(extension));
-        assert_eq!(schema::decode_prefix(&bytes), Ok(earlier));
-    }
-
-    #[test]
-    fn extension_without_results_is_read_in_both_directions() {
-        let earlier = (
-            None::<NodeHealthReport>,
-            vec![MemberHealthReport::default()],
-            vec![7_u64],
-            BTreeMap::<GroupId, UpgradeStatus>::new(),
-            BTreeMap::from([(GroupId::zero(), ServicesReport::default())]),
-        );
-        let mut extension: ReportExtension =
-            schema::decode_prefix(&schema::encode(&earlier).unwrap()).unwrap();
-        assert!(extension.services.len() == 1 && extension.results.is_empty());
-
-        extension.results.insert(GroupId::zero(), ResultsReport::default());
-        let bytes = schema::encode(&extension).unwrap();
-        assert_eq!(schema::decode_prefix(&bytes), Ok(extension));
-        assert_eq!(schema::decode_prefix(&bytes), Ok(earlier));
+    fn extension_may_end_after_hosts_but_not_before() {
+        let bytes = schema::encode(&ReportExtension::default()).unwrap();
+        // `hosts` and each of the three fields after it take one byte.
+        let without =
+            |count: usize| schema::decode_prefix::<ReportExtension>(&bytes[..bytes.len() - count]);
+        assert_eq!(without(3), Ok(ReportExtension::default()));
+        assert!(without(4).is_err());
     }
 }

@@ -146,8 +146,7 @@ fn unconvertible(reader: &TypeReport, writer: &TypeReport) -> Incompatibility {
         None => ("the type".into(), fingerprint(reader), fingerprint(writer)),
     };
 
-    let advice = "an earlier release of mosaik, a `Datum` written by hand and a type of over 64 KiB \
-        need equal types; upgrade mosaik first, with unchanged types";
+    let advice = "a `Datum` written by hand and a type of over 64 KiB need equal types";
     Incompatibility { path, reader, writer, advice }
 }
 
@@ -170,11 +169,11 @@ mod tests {
     }
 
     #[test]
-    fn node_without_layouts_shares_only_equal_types() {
+    fn type_without_a_layout_must_be_equal() {
         assert_eq!(end::<u64>(true).can_read(&end::<u32>(true)), Ok(Vec::new()));
         assert_eq!(end::<u64>(true).can_read(&end::<u64>(false)), Ok(Vec::new()));
         let conflict = end::<u64>(true).can_read(&end::<u32>(false)).unwrap_err();
         assert_eq!((&*conflict.reader, &*conflict.writer), ("u64", "u32"));
-        assert!(conflict.advice.contains("upgrade mosaik first"));
+        assert!(conflict.advice.contains("need equal types"));
     }
 }

@@ -292,13 +292,11 @@ impl<'a> GroupReports<'a> {
         };
         let option = MemberReport::AGREED_OPTIONS.into_iter().find(differs);
 
-        // An older node does not report that it is refused.
-        let status =
-            match report.health.as_ref().map_or(option.is_some(), |health| health.is_refused) {
-                true => MemberStatus::Refused,
-                false if report.is_online => MemberStatus::Online,
-                false => MemberStatus::Offline,
-            };
+        let status = match report.health.as_ref().is_some_and(|health| health.is_refused) {
+            true => MemberStatus::Refused,
+            false if report.is_online => MemberStatus::Online,
+            false => MemberStatus::Offline,
+        };
         (status, unready.or(option.map(|option| format!("it differs from the others in {option}"))))
     }
 
