@@ -33,8 +33,6 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         schema::decode_prefix::<Subscribe>(bytes).is_ok()
     })
     .sample(encoded(&subscribe(Some(id), 1, From::Live, None)))
-    // An older consumer sends no layout id.
-    .sample(encoded(&(VERSION, id, Some(id), 1_u64, 7_u64, From::Live, Some(id))))
     .sample(encoded(&subscribe(None, u64::MAX, From::Retained, Some(id))))
     .sample(encoded(&subscribe(
         None,

@@ -65,12 +65,8 @@ pub(super) struct Subscribe {
     /// The share group that it is a member of.
     pub(super) group: Option<UniqueId>,
     /// The layout id of the consumer's type, which says that it reads [`ProducerMessage::Layout`].
-    /// An older consumer ends its request before this field.
-    #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) layout: Option<UniqueId>,
-    /// True if the consumer reads [`ProducerMessage::Probe`] and the kinds after it. An older one ends its
-    /// request before this field.
-    #[serde(deserialize_with = "crate::schema::or_default")]
+    /// True if the consumer reads [`ProducerMessage::Probe`] and the kinds after it.
     pub(super) reads_requests: bool,
 }
 
@@ -236,13 +232,6 @@ mod tests {
         let mut bytes = schema::encode(&subscribe()).unwrap().to_vec();
         bytes.extend([1, 2, 3]);
         assert_eq!(read_request(&bytes), Ok(subscribe()));
-    }
-
-    #[test]
-    fn consumer_of_the_previous_release_reads_no_requests() {
-        let bytes = schema::encode(&subscribe()).unwrap();
-        let request = read_request(&bytes[..bytes.len() - 1]);
-        assert_eq!(request, Ok(Subscribe { reads_requests: false, ..subscribe() }));
     }
 
     #[test]

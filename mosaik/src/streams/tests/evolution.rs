@@ -1,15 +1,11 @@
 //! Streams between versions of a type.
 
-use super::{
-    protocol::{ProducerMessage, RESPONSE_LIMIT, SubscribeRefusal},
-    *,
-};
+use super::{protocol::RESPONSE_LIMIT, *};
 use crate::{
     discovery::credential::Expiration,
-    schema::{self, Payload, Schema, checked_schema_of, schema_of, sealed::Sealed},
+    schema::{Payload, schema_of, sealed::Sealed},
     streams::consumer::Event,
     tickets::{SharedKey, TrustZone},
-    transport::{MessageReader, MessageWriter, StreamKind},
 };
 
 const STREAM: &str = "readings";
@@ -220,29 +216,4 @@ async fn layout_that_is_too_large_is_refused() {
     let n = nodes(2).await;
     let _producer = produce::<Large>(&n[0]);
     refusal(&consumer::<Old>(&n[1]).build()).await;
-}
-
-#[tokio::test(start_paused = true)]
-async fn consumer_of_the_previous_release_is_served_by_fingerprint() {
-    let n = nodes(2).await;
-    let link = n[1].streams().0.transport.connect(n[0].local().addr()).await.unwrap();
-    let request = async |schema: &Schema| {
-        let (slot, (send, recv)) =
-            (link.reserve_bulk(), link.open(StreamKind::Subscribe).await.unwrap());
-        let (stream, fingerprint) = (StreamId::from(STREAM), Some(schema.fingerprint()));
-        // The version, and after the slot: the consumer, `From::Retained` and no group.
-        let request = (1_u16, stream, fingerprint, slot.id(), [7_u8, 0, 0]);
-        let mut writer = MessageWriter::new(send);
-        writer.send(&request).await.unwrap();
-        let response = soon(MessageReader::new(recv, RESPONSE_LIMIT).next_bytes()).await;
-        schema::decode::<ProducerMessage>(&response.unwrap().unwrap()).unwrap()
-    };
-    let (older, newer) = (checked_schema_of::<Old>(), checked_schema_of::<New>());
-    let producer = produce::<Old>(&n[0]);
-    assert!(matches!(request(&older).await, ProducerMessage::Accepted(_)));
-    let refusal = SubscribeRefusal::mismatch(&older, newer.fingerprint());
-    assert_eq!(request(&newer).await, ProducerMessage::Refused(refusal));
-    drop(producer);
-    let _producer = produce::<Switch>(&n[0]);
-    assert!(matches!(request(&schema_of::<Switch>()).await, ProducerMessage::Accepted(_)));
 }

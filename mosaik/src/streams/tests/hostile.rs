@@ -150,7 +150,7 @@ async fn stalled_member_that_cannot_return_items_is_cut_for_another() {
         sleep(Duration::from_secs(25)).await;
         assert!(finished.count() < 100);
         finished.assert_each_once(100, Duration::from_secs(limit)).await;
-        // This also checks that it was sent no message that an older consumer lacks.
+        // This also checks that it was sent no request, since it has said that it reads none.
         assert_eq!(soon(raw.ended()).await == CloseReason::TooSlow, !drops_producer);
     }
 }

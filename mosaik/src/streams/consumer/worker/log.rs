@@ -110,9 +110,9 @@ impl ConsumerLog {
 /// The remedy for an error; `None` if the error is transient or logged elsewhere.
 fn remedy(error: &SubscribeError) -> Option<&'static str> {
     match error {
-        SubscribeError::SchemaMismatch { .. } => Some(
-            "run the same version of the type at both ends. If that node has an earlier release, upgrade mosaik first, with unchanged types",
-        ),
+        SubscribeError::SchemaMismatch { .. } => {
+            Some("run the same version of the type at both ends")
+        }
         SubscribeError::NotAllowed => {
             Some("see the conditions and tickets that the producer was built with")
         }
