@@ -144,7 +144,7 @@ impl Keyring {
         keys.previous
     }
 
-    /// Returns the proof of the oldest key, which is all that an older node reads, and that of a newer.
+    /// Returns the proof of the oldest key, and that of a newer one.
     pub(crate) fn prove<P>(&self, proof: impl Fn(AccessKey) -> P) -> (P, Option<P>) {
         match self.0.as_ref().map(|(keys, _)| *keys) {
             None => (proof(AccessKey::Original), None),
