@@ -65,7 +65,7 @@ async fn work(office: &OfficeWriter, hang: bool) -> anyhow::Result<()> {
         });
         match finished.await {
             // Dropping an unfinished job returns it to the queue.
-            Ok(()) | Err(TxError::Aborted(_) | TxError::Timeout | TxError::Offline) => {}
+            Ok(()) | Err(TxError::Aborted(_) | TxError::Timeout | TxError::Offline(_)) => {}
             Err(error) => return Err(error.into()),
         }
     }

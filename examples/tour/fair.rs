@@ -86,7 +86,7 @@ async fn sell_one(fair: &FairWriter, me: PeerId) -> anyhow::Result<bool> {
         Ok(()) | Err(TxError::Aborted(_)) => Ok(true),
         // Every attempt conflicted, or there was no leader. After `Timeout` the sale may have
         // committed: the retry then sells one more, and a later sale aborts as sold out.
-        Err(TxError::Conflict | TxError::Offline | TxError::Timeout) => Ok(false),
+        Err(TxError::Conflict | TxError::Offline(_) | TxError::Timeout) => Ok(false),
         Err(error) => Err(error).context("failed to sell an apple"),
     }
 }

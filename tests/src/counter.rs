@@ -116,7 +116,7 @@ where
             Err(CommandError::Timeout(pending)) => {
                 pending.retry().await.map(|committed| committed[0])
             }
-            Err(CommandError::Offline(_)) => {
+            Err(CommandError::Offline(..)) => {
                 tokio::time::sleep(Duration::from_millis(20)).await;
                 group.execute(number).await.map(|committed| *committed)
             }

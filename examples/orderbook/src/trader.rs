@@ -29,7 +29,7 @@ impl Trader {
         let engine = network.client::<Engine>().with_timeout(Duration::from_secs(30));
         let end = loop {
             match engine.fills().end().await {
-                Err(OutboxError::Offline) => {}
+                Err(OutboxError::Offline(_)) => {}
                 end => break end?,
             }
         };
@@ -44,7 +44,7 @@ impl Trader {
     /// No fill is read meanwhile, so the account has an order's id before any of its fills.
     pub async fn submit(&mut self, action: Action) -> Result<Option<Outcome>> {
         let outcome = match self.engine.submit(action).await {
-            Err(CommandError::Offline(_)) => return Ok(None),
+            Err(CommandError::Offline(..)) => return Ok(None),
             result => result?,
         };
 

@@ -49,7 +49,7 @@ pub use self::{
     member::{
         calls::{OnceKey, RequestRefusal},
         committed::{Committed, CommittedMany, QueryResultAt},
-        condition::MemberRefusal,
+        condition::{MemberRefusal, OfflineCause},
         results::ResultsReport,
         time::TimeReport,
         when::{CursorWatcher, Position, When},

@@ -1,8 +1,11 @@
 //! The errors of an operator's requests.
 
+use std::fmt::Display;
+
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    groups::{BackupError, OperateError},
     schema::{DynamicValue, ShapeError},
     transport::{CloseReason, DialError, OpenError, RequestError},
 };
@@ -83,9 +86,58 @@ pub enum InspectRefusal {
     /// The node has reached its limit of operators' requests.
     #[error("refused: the peer serves too many operators; try again")]
     Busy,
-    /// The request has failed for this reason.
+    /// The request has failed: the reason in words, and its kind.
     #[error("{0}")]
-    Failed(String),
+    Failed(String, #[serde(deserialize_with = "crate::schema::or_default")] FailureKind),
+}
+
+/// The kind of an [`InspectRefusal::Failed`], by which a program decides whether to repeat its request.
+// Responses end with it, so new variants are appended.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub enum FailureKind {
+    /// Only the text says more. A node of the previous release names no other kind.
+    #[default]
+    Other,
+    /// The member has no leader that serves it, or it stops.
+    Offline,
+    /// The member does not lead the group.
+    NotLeader,
+    /// The group has not confirmed the request in time. It may still take effect.
+    Interrupted,
+    /// The group has a state already, and so takes no restore.
+    NotNew,
+}
+
+impl InspectRefusal {
+    /// Returns a failure of no particular kind.
+    pub(super) fn failed(reason: impl Display) -> Self {
+        Self::Failed(reason.to_string(), FailureKind::Other)
+    }
+}
+
+impl From<OperateError> for InspectRefusal {
+    fn from(error: OperateError) -> Self {
+        let kind = match error {
+            OperateError::GroupTerminated | OperateError::StorageFailed => FailureKind::Offline,
+            OperateError::NotLeader => FailureKind::NotLeader,
+            OperateError::Timeout => FailureKind::Interrupted,
+            OperateError::Unsuitable(..) | OperateError::Split(_) => FailureKind::Other,
+        };
+        Self::Failed(error.to_string(), kind)
+    }
+}
+
+impl From<BackupError> for InspectRefusal {
+    fn from(error: BackupError) -> Self {
+        let kind = match error {
+            BackupError::Offline(_) | BackupError::GroupTerminated => FailureKind::Offline,
+            BackupError::Interrupted => FailureKind::Interrupted,
+            BackupError::NotNew => FailureKind::NotNew,
+            _ => FailureKind::Other,
+        };
+        Self::Failed(error.to_string(), kind)
+    }
 }
 
 fn columns(names: &[String]) -> String {

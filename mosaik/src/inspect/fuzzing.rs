@@ -137,7 +137,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
 
     let cells = vec![(0, cell.clone())];
     let responses = [
-        InspectResponse::Refused(InspectRefusal::Failed("no".into())),
+        InspectResponse::Refused(InspectRefusal::failed("no")),
         InspectResponse::Report(report.clone().into()),
         InspectResponse::Types(DeclaredTypes::of(&report, id)),
         InspectResponse::ExtendedReport(report.into(), extension.into()),

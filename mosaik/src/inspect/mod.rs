@@ -42,7 +42,7 @@ pub use self::{
         FieldEntries, GroupCall, LinkSpeed, OutboxItems, Pong, ServiceBackup, TapMode,
         TappedDatums, VersionedEntries,
     },
-    error::{InspectError, InspectRefusal},
+    error::{FailureKind, InspectError, InspectRefusal},
     overview::{
         FlowKind, FlowOverview, FunctionOverview, GroupOverview, GroupStatus, GroupVersion,
         HandlerErrors, HoldOverview, HostOverview, MemberOverview, MemberRole, MemberStatus,

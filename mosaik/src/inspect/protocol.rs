@@ -224,7 +224,7 @@ impl InspectResponse {
     pub(super) fn to_bytes(&self) -> Bytes {
         let bytes = schema::encode(self).ok().filter(|bytes| bytes.len() <= RESPONSE_BYTES);
         bytes.unwrap_or_else(|| {
-            let refusal = InspectRefusal::Failed("the response is larger than 8 MiB".into());
+            let refusal = InspectRefusal::failed("the response is larger than 8 MiB");
             schema::encode(&Self::Refused(refusal)).unwrap_or_default()
         })
     }
@@ -233,4 +233,21 @@ impl InspectResponse {
 /// Returns the proof that an operator knows a group's key.
 pub(super) fn operator_proof(key: &GroupKey, operator: &PeerId, member: &PeerId) -> KeyProof {
     KeyProof::new("mosaik 2026-12 operator", key, operator, member)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{inspect::FailureKind, transport::decode_message};
+
+    #[test]
+    fn kind_of_a_failure_follows_the_bytes_of_the_last_release() {
+        let failed = |kind| InspectResponse::Refused(InspectRefusal::Failed("no".into(), kind));
+        let released = schema::encode(&(0_u8, 7_u8, "no")).unwrap();
+
+        let bytes = failed(FailureKind::NotNew).to_bytes();
+        assert_eq!(decode_message(&bytes).ok(), Some((0_u8, 7_u8, "no".to_owned())));
+        assert_eq!(decode_message(&bytes).ok(), Some(failed(FailureKind::NotNew)));
+        assert_eq!(decode_message(&released).ok(), Some(failed(FailureKind::Other)));
+    }
 }

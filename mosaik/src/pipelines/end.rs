@@ -110,7 +110,7 @@ fn failure_of<M: StateMachine>(item: &Item, error: &CommandError<M>) -> ItemFail
 
     let is_in_doubt = match error {
         Timeout(_) | Lagging { .. } | Lost | GroupTerminated | Undecodable { .. } => true,
-        Offline(_)
+        Offline(..)
         | Panicked { .. }
         | TooLarge { .. }
         | TooMany { .. }

@@ -122,7 +122,7 @@ impl<M: ShardedStruct> ShardRouter<M> {
             return self.send(shard, command, options);
         };
         if waiting.len() >= MAX_DEFERRED {
-            return failed(CommandError::Offline(vec![command]));
+            return self.offline(command);
         }
 
         let (caller, sent) = oneshot::channel();
@@ -138,7 +138,7 @@ impl<M: ShardedStruct> ShardRouter<M> {
 
     fn send(&self, shard: u32, command: M::Command, options: &CallOptions) -> CommandFuture<M> {
         let Some(client) = self.client(shard) else {
-            return failed(CommandError::Offline(vec![command]));
+            return self.offline(command);
         };
 
         let mode = options.once.as_ref().map_or(CommandMode::Plain, CommandMode::Once);
@@ -162,8 +162,12 @@ impl<M: ShardedStruct> ShardRouter<M> {
         let is_due =
             |call: &mut DeferredCommand<M>| call.since.elapsed() >= self.patience(&call.options);
         for DeferredCommand { command, caller, .. } in waiting.extract_if(.., is_due) {
-            drop(caller.send(failed(CommandError::Offline(vec![command]))));
+            drop(caller.send(self.offline(command)));
         }
+    }
+
+    fn offline(&self, command: M::Command) -> CommandFuture<M> {
+        failed(CommandError::Offline(vec![command], self.service.cause()))
     }
 }
 
@@ -315,6 +319,7 @@ pub fn query<M: ShardedStruct, R: 'static>(
     let ShardedClient { router, options } = client.clone();
     async move {
         let shard = shard.map_err(|error| QueryError::Encoding(query.clone(), error))?;
+        let service = router.service.clone();
         let client = SyncFuture::new(async move {
             let since = Instant::now();
             let client = router.wait_for_client(shard, &options).await?;
@@ -323,7 +328,7 @@ pub fn query<M: ShardedStruct, R: 'static>(
         match client.await {
             Ok(client) => typed::query(GroupRoute::Client(client), query, answer).await,
             Err(Error::NetworkGone) => Err(QueryError::GroupTerminated),
-            Err(_) => Err(QueryError::Offline(query)),
+            Err(_) => Err(QueryError::Offline(query, service.cause())),
         }
     }
 }

@@ -57,7 +57,8 @@ impl<T: StateMachineMessage> ShardedOutbox<T> {
     pub async fn unsubscribe(&self, name: impl Into<String>) -> Result<(), OutboxError> {
         let name = name.into();
         let limit = self.service.hosts.config.consensus.forward_timeout;
-        let outboxes = timeout(limit, self.clone().all()).await.or(Err(OutboxError::Offline))??;
+        let outboxes = timeout(limit, self.clone().all()).await;
+        let outboxes = outboxes.map_err(|_| OutboxError::Offline(self.service.cause()))??;
         try_join_all(outboxes.iter().map(|outbox| outbox.unsubscribe(&name))).await.map(drop)
     }
 

@@ -15,7 +15,7 @@ use super::{
 };
 use crate::{
     groups::{
-        AwaitedBackup, GroupBuilder, GroupInstance, GroupKey, Quorum,
+        AwaitedBackup, GroupBuilder, GroupInstance, GroupKey, MemberRefusal, OfflineCause, Quorum,
         services::clients::ClientError,
     },
     id::{GroupId, UniqueId},
@@ -134,6 +134,14 @@ impl Service {
     /// Returns the reason why the founding id is not known; `None` if it is.
     pub(super) fn waiting(&self) -> Option<String> {
         self.founding().is_none().then(|| self.waiting.lock().clone())
+    }
+
+    /// Returns the reason why a call has found no client of its shard.
+    pub(super) fn cause(&self) -> OfflineCause {
+        let text = self
+            .waiting()
+            .unwrap_or_else(|| format!("{} has only just reached a host", self.hosts.name));
+        OfflineCause::new(Some(MemberRefusal::Offline), text)
     }
 
     /// Sets the founding id. Returns false if the service has another one.

@@ -253,7 +253,7 @@ impl<T: StateMachineMessage> EventCache<T> {
     /// Waits a while for items, and returns an empty page if none comes.
     async fn read(&self, position: Offset, max_bytes: usize) -> Result<EventPage<T>, Interruption> {
         let batch = timeout(READ_TIMEOUT, self.outbox.read_after(position));
-        let batch = batch.await.or(Err(OutboxError::Offline))??;
+        let batch = batch.await.map_err(|_| self.outbox.read_timeout())??;
         match batch.items.first() {
             _ if batch.lost > 0 => {
                 self.update_quietly(|pages| pages.trimmed = batch.after);

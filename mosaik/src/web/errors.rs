@@ -53,7 +53,7 @@ fn of_command<M: StateMachine>(error: &CommandError<M>) -> Class {
     use CommandError::*;
     match error {
         // During a rollout, a later attempt or another node has the group's types.
-        Offline(_) | NotYet(..) | Outdated(..) => UNAVAILABLE,
+        Offline(..) | NotYet(..) | Outdated(..) => UNAVAILABLE,
         Timeout(_) | Lagging { .. } | Lost | GroupTerminated => UNKNOWN,
         TooLarge { .. } | TooMany { .. } => TOO_LARGE,
         Panicked { .. } | NoCommands | Encoding(..) | Rejected { .. } => DEFECT,
@@ -65,7 +65,7 @@ fn of_command<M: StateMachine>(error: &CommandError<M>) -> Class {
 
 fn of_query<M: StateMachine>(error: &QueryError<M>) -> Class {
     match error {
-        QueryError::Offline(_) | QueryError::GroupTerminated => UNAVAILABLE,
+        QueryError::Offline(..) | QueryError::GroupTerminated => UNAVAILABLE,
         QueryError::Encoding(..) | QueryError::Unanswerable(..) => DEFECT,
     }
 }
@@ -80,7 +80,7 @@ fn of_reader(error: &ReaderError) -> Class {
 fn of_write<T>(error: &collections::Error<T>) -> Class {
     use collections::Error::*;
     match error {
-        Offline(_) | NotYet(..) | Outdated(..) | Conflict(_) => UNAVAILABLE,
+        Offline(..) | NotYet(..) | Outdated(..) | Conflict(_) => UNAVAILABLE,
         Timeout(_) | Lagging(_) | Lost(_) | NetworkDown | Failed(_) => UNKNOWN,
         TooLarge { .. } => TOO_LARGE,
         OutOfRange(_) | Mismatch(_) => CONFLICT,
@@ -94,7 +94,7 @@ fn of_write<T>(error: &collections::Error<T>) -> Class {
 fn of_transaction(error: &TxError) -> Class {
     use TxError::*;
     match error {
-        Offline | NotYet(_) | Conflict => UNAVAILABLE,
+        Offline(_) | NotYet(_) | Conflict => UNAVAILABLE,
         // A transaction has no key that would make a repetition safe, and neither has a call.
         Timeout | Lost | NetworkDown | Failed(_) => NO_RESULT,
         TooLarge { .. } => TOO_LARGE,
@@ -116,7 +116,7 @@ fn of_lock(error: &LockError) -> Class {
 fn of_outbox(error: &OutboxError) -> Class {
     use OutboxError::*;
     match error {
-        Offline | GroupTerminated => UNAVAILABLE,
+        Offline(_) | GroupTerminated => UNAVAILABLE,
         Trimmed { .. } => GONE,
         Displaced => CONFLICT,
         NotAllowed => of_refusal(RequestRefusal::NotAllowed),

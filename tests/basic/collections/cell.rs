@@ -256,12 +256,12 @@ async fn failed_write_returns_its_input(nodes: [Network; 2]) {
     let strict = config().with_quorum(Quorum::Strict(3));
     let lonely = Limit::new_with_config(&nodes[1], "lonely", strict);
     let refused = within(secs(10), "an answer", lonely.write(1)).await;
-    assert_eq!(refused, Err(Error::Offline(1)));
-    assert_eq!(lonely.write_and_get(2).await, Err(Error::Offline(2)));
-    assert_eq!(lonely.clear().await, Err(Error::Offline(())));
+    std::assert_matches!(refused, Err(Error::Offline(1, _)));
+    std::assert_matches!(lonely.write_and_get(2).await, Err(Error::Offline(2, _)));
+    std::assert_matches!(lonely.clear().await, Err(Error::Offline(..)));
     let refused = lonely.try_exchange(None, Some(3)).await;
-    assert_eq!(refused, Err(Error::Offline((None, Some(3)))));
-    assert_eq!(lonely.update(|_| Some(1)).await, Err(Error::Offline(())));
+    std::assert_matches!(refused, Err(Error::Offline((None, Some(3)), _)));
+    std::assert_matches!(lonely.update(|_| Some(1)).await, Err(Error::Offline(..)));
 }
 
 #[mosaik::network_test(sim, seed = 1)]

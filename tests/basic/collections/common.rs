@@ -65,7 +65,8 @@ where
     V: std::fmt::Debug + PartialEq + Send + 'static,
     T: PartialEq + Send + 'static,
 {
-    async move { assert_eq!(write.await, Err(Error::Offline(given))) }.boxed()
+    async move { std::assert_matches!(write.await, Err(Error::Offline(back, _)) if back == given) }
+        .boxed()
 }
 
 #[mosaik::network_test(sim, seed = 1)]
@@ -110,7 +111,7 @@ async fn every_failed_write_returns_its_input(nodes: [Network; 1]) {
     ];
     within(secs(10), "answers", join_all(writes)).await;
     let updated = map.entry(1).update(|_| Some(1));
-    assert_eq!(within(secs(10), "an answer", updated).await, Err(Error::Offline(1)));
+    std::assert_matches!(within(secs(10), "an answer", updated).await, Err(Error::Offline(1, _)));
 }
 
 /// 13 cannot be encoded.

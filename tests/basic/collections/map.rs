@@ -354,11 +354,11 @@ async fn failed_write_returns_its_input(nodes: [Network; 2]) {
     let strict = config().with_quorum(mosaik::groups::Quorum::Strict(3));
     let lonely = Map::<u64, u64>::new_with_config(&nodes[1], "lonely", strict);
     match within(secs(10), "an answer", lonely.insert(1, 2)).await {
-        Err(Error::Offline((1, 2))) => {}
+        Err(Error::Offline((1, 2), _)) => {}
         other => panic!("{other:?}"),
     }
     match within(secs(10), "an answer", lonely.extend([(1, 2), (3, 4)])).await {
-        Err(Error::Offline(entries)) => assert_eq!(entries, [(1, 2), (3, 4)]),
+        Err(Error::Offline(entries, _)) => assert_eq!(entries, [(1, 2), (3, 4)]),
         other => panic!("{other:?}"),
     }
 }

@@ -228,9 +228,9 @@ async fn failed_write_returns_its_input(nodes: [Network; 2]) {
     let strict = config().with_quorum(Quorum::Strict(3));
     let lonely = Seed::new_with_config(&nodes[1], "lonely", strict);
     let refused = within(secs(10), "an answer", lonely.write(1)).await;
-    assert_eq!(refused, Err(Error::Offline(1)));
-    assert_eq!(lonely.try_write(2).await, Err(Error::Offline(2)));
-    assert_eq!(lonely.write_and_get(3).await, Err(Error::Offline(3)));
+    std::assert_matches!(refused, Err(Error::Offline(1, _)));
+    std::assert_matches!(lonely.try_write(2).await, Err(Error::Offline(2, _)));
+    std::assert_matches!(lonely.write_and_get(3).await, Err(Error::Offline(3, _)));
 }
 
 #[mosaik::network_test(sim, seed = 1)]

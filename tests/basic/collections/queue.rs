@@ -444,15 +444,15 @@ async fn failed_write_returns_its_input(nodes: [Network; 2]) {
     let strict = config().with_quorum(mosaik::groups::Quorum::Strict(3));
     let lonely = Jobs::new_with_config(&nodes[1], "lonely", strict);
     match within(secs(10), "an answer", lonely.insert(1, key("a"), 2)).await {
-        Err(Error::Offline(given)) => assert_eq!(given, job(1, "a", 2)),
+        Err(Error::Offline(given, _)) => assert_eq!(given, job(1, "a", 2)),
         other => panic!("{other:?}"),
     }
     match within(secs(10), "an answer", lonely.pop_min_and_get()).await {
-        Err(Error::Offline(())) => {}
+        Err(Error::Offline(..)) => {}
         other => panic!("{other:?}"),
     }
     match within(secs(10), "an answer", lonely.update_priority(&key("a"), 2)).await {
-        Err(Error::Offline(given)) => assert_eq!(given, "a"),
+        Err(Error::Offline(given, _)) => assert_eq!(given, "a"),
         other => panic!("{other:?}"),
     }
 }

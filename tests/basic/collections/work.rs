@@ -180,7 +180,7 @@ async fn late_completion_does_not_claim_the_work_of_another_worker(nodes: [Netwo
     let mine = within(secs(10), "a job", queues[3].take_for(secs(5))).await.unwrap();
     nodes.partition(&[&[0, 1, 2], &[3]]);
     let mut mine = match within(secs(20), "no answer", mine.done()).await {
-        Err(Error::Offline(mine) | Error::Timeout(mine)) => mine,
+        Err(Error::Offline(mine, _) | Error::Timeout(mine)) => mine,
         other => panic!("{other:?}"),
     };
     let theirs = within(secs(20), "the job", queues[0].take()).await.unwrap();
@@ -189,7 +189,7 @@ async fn late_completion_does_not_claim_the_work_of_another_worker(nodes: [Netwo
     let is_mine = loop {
         match within(secs(20), "an answer", mine.done()).await {
             Ok(is_mine) => break is_mine,
-            Err(Error::Offline(again) | Error::Timeout(again)) => mine = again,
+            Err(Error::Offline(again, _) | Error::Timeout(again)) => mine = again,
             Err(other) => panic!("{other:?}"),
         }
     };

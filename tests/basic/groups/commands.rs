@@ -149,13 +149,13 @@ async fn commands_and_strong_queries_fail_without_a_leader(nodes: [Network; 2]) 
     let groups = nodes.each_ref().map(|node| join_strict(node, 3));
     let begun = Instant::now();
     let many = within(LIMIT, "a refusal", groups[0].execute_many([5, 6])).await;
-    assert!(matches!(many, Err(CommandError::Offline(back)) if back == [5, 6]));
+    assert!(matches!(many, Err(CommandError::Offline(back, _)) if back == [5, 6]));
     // The wait lasts for `forward_timeout`.
     assert!((secs(1)..Duration::from_millis(1_100)).contains(&begun.elapsed()));
     let fed = within(LIMIT, "a refusal", groups[1].feed(7)).await;
-    assert!(matches!(fed, Err(CommandError::Offline(back)) if back == [7]));
+    assert!(matches!(fed, Err(CommandError::Offline(back, _)) if back == [7]));
     let strong = within(LIMIT, "a refusal", groups[0].query((), Consistency::Strong)).await;
-    assert!(matches!(strong, Err(QueryError::Offline(()))));
+    assert!(matches!(strong, Err(QueryError::Offline(..))));
     let weak = within(LIMIT, "an answer", groups[0].query((), Consistency::Weak)).await.unwrap();
     assert_eq!((*weak, weak.state_position()), (0, Index(0)));
 }
@@ -256,7 +256,7 @@ async fn commands_apply_once_across_a_leader_loss(nodes: [Network; 5]) {
                     Err(other) => panic!("{other:?}"),
                 }
             },
-            Err(CommandError::Offline(back)) => refused.extend(back),
+            Err(CommandError::Offline(back, _)) => refused.extend(back),
             Err(other) => panic!("{other:?}"),
         }
     }

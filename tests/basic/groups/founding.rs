@@ -3,7 +3,7 @@
 use futures::{FutureExt, future::select_all};
 use mosaik::{
     Network,
-    groups::{Configure, Connect, GroupKey, Observe},
+    groups::{CommandError, Configure, Connect, GroupKey, MemberRefusal, Observe},
     network::RotatedKeys,
     testing::reconfigure,
 };
@@ -52,6 +52,8 @@ async fn replacements_wait_for_members_that_are_down(mut nodes: [Network; 8]) {
     assert!(client.pay(1).await.is_err());
     let refusal = new[2].when().refusal().unwrap();
     assert!(refusal.contains("this node only joins"), "{refusal}");
+    let error = new[2].pay(1).await.unwrap_err();
+    assert_eq!(error.to_string(), format!("nothing was applied: {refusal}"));
     assert_eq!(nodes[5].readiness().reasons(), [refusal]);
 
     let mut old = Vec::new();
@@ -147,6 +149,9 @@ async fn client_waits_with_the_cause_while_named_groups_await_a_restore(mut node
 
     let client = Purse::client(&nodes[3], key());
     assert!(timeout(secs(20), client.history()).await.is_err());
-    assert!(client.pay(1).await.is_err());
+    let error = client.pay(1).await.unwrap_err();
+    let CommandError::Offline(_, cause) = error else { panic!("{error:?}") };
+    assert_eq!(cause.refusal(), Some(MemberRefusal::AwaitsRestore));
+    assert_eq!(client.refusal(), Some(cause.to_string()));
     assert_eq!(client.refusal(), Some(format!("group founding.purse {waits}")));
 }

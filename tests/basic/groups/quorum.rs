@@ -3,7 +3,8 @@
 use mosaik::{
     Network,
     groups::{
-        CommandError, Consistency, Group, GroupEvent, JoinError, LeaveReason, QueryError, Quorum,
+        CommandError, Consistency, Group, GroupEvent, JoinError, LeaveReason, MemberRefusal,
+        QueryError, Quorum,
     },
     testing::Faults,
 };
@@ -17,9 +18,10 @@ use mosaik_tests::{
 async fn stands_still(group: &Group<Counter>) {
     within(secs(5), "its end", group.when().offline()).await;
     let refused = within(secs(5), "a refusal", group.execute(1_000)).await;
-    assert!(matches!(refused, Err(CommandError::Offline(back)) if back == [1_000]));
+    let Err(CommandError::Offline(back, cause)) = refused else { panic!("{refused:?}") };
+    assert_eq!((back, cause.refusal()), (vec![1_000], Some(MemberRefusal::Offline)));
     let strong = within(secs(5), "a refusal", group.query((), Consistency::Strong)).await;
-    assert!(matches!(strong, Err(QueryError::Offline(()))));
+    assert!(matches!(strong, Err(QueryError::Offline(..))));
     group.query((), Consistency::Weak).await.unwrap();
 }
 

@@ -4,10 +4,10 @@ use std::sync::Mutex;
 
 use futures::{FutureExt, future::join};
 use mosaik::{
-    Bytes, Network,
-    collections::{Map, StoreId},
+    Bytes, Network, UniqueId,
+    collections::Map,
     groups::{Consistency, GroupKey},
-    inspect::{BackupProgress, BackupStage, Survey},
+    inspect::{BackupProgress, BackupStage, FailureKind, InspectRefusal, Survey},
     testing::LinkQuality,
 };
 use mosaik_tests::{secs, within};
@@ -30,7 +30,7 @@ async fn backup_and_a_restore_may_outlast_the_timeout_of_a_request(nodes: [Netwo
     }
     let groups = overview(&nodes, &mut Survey::default()).await.groups;
     let (new_id, old_id, member) = (groups[0].id, groups[1].id, nodes[1].local().id());
-    let [old_key, new_key] = ["old", "new"].map(|it| GroupKey::new(StoreId::from(it)));
+    let [old_key, new_key] = ["old", "new"].map(|it| GroupKey::new(UniqueId::from(it)));
     let slow = LinkQuality::default().with_bandwidth(75_000);
     nodes.set_link(0, 1, slow.clone());
     nodes.set_link(1, 0, slow);
@@ -58,7 +58,9 @@ async fn backup_and_a_restore_may_outlast_the_timeout_of_a_request(nodes: [Netwo
     inspector.restore(member, new_id, &new_key, &backup[..], record).await.unwrap();
     within(secs(10), "the other member", new[1].when().reaches(new[0].version())).await;
     assert_eq!((new[1].len(), new[1].get(&2)), (3, old[0].get(&2)));
-    assert!(refused(restore(0, &backup).await).to_string().contains("has a state already"));
+    let refusal = refused(restore(0, &backup).await);
+    assert!(matches!(refusal, InspectRefusal::Failed(_, FailureKind::NotNew)));
+    assert!(refusal.to_string().contains("has a state already"));
 
     for stage in [BackupStage::Receiving, BackupStage::Sending, BackupStage::Replicating] {
         let seen = seen.lock().unwrap();
@@ -76,7 +78,7 @@ async fn backup_and_a_restore_wait_for_a_pipe_that_pauses(nodes: [Network; 2]) {
     }
     let groups = overview(&nodes, &mut Survey::default()).await.groups;
     let (new_id, old_id, member) = (groups[0].id, groups[1].id, nodes[1].local().id());
-    let [old_key, new_key] = ["old", "new"].map(|name| GroupKey::new(StoreId::from(name)));
+    let [old_key, new_key] = ["old", "new"].map(|name| GroupKey::new(UniqueId::from(name)));
 
     // The pipe pauses at its start, in its middle, and just before its end.
     let (saved, mut from_backup) = duplex(1024);
@@ -109,7 +111,8 @@ async fn group_without_its_majority_is_saved_and_recovered(nodes: [Network; 4]) 
     nodes.crash(3);
     within(secs(30), "the lost quorum", totals[0].when().offline()).await;
     let backup = async |it| inspector.backup(member, group, &key, it, Vec::new(), drop).await;
-    assert!(refused(backup(Consistency::Strong).await).to_string().contains("no leader"));
+    let refusal = refused(backup(Consistency::Strong).await);
+    std::assert_matches!(refusal, InspectRefusal::Failed(_, FailureKind::Offline));
     assert_eq!(backup(Consistency::Weak).await.unwrap().0, 1);
     inspector.recover(member, group, &key).await.unwrap();
     totals[0].add(1).await.unwrap();

@@ -46,7 +46,7 @@ impl Teller {
         loop {
             let answer = self.request(line);
             // A command whose outcome is not known must not be given twice.
-            if answer != "failed: the group has no leader; nothing was applied" {
+            if !answer.starts_with("failed: nothing was applied: ") {
                 return answer;
             }
         }

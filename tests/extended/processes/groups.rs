@@ -125,7 +125,7 @@ async fn execute_with_retry(group: &Group<Counter>, number: u64) -> u64 {
         let mut answer = match group.execute(number).await {
             Ok(committed) => return *committed,
             // It was not applied, and goes again.
-            Err(CommandError::Offline(_)) => continue,
+            Err(CommandError::Offline(..)) => continue,
             Err(error) => Err(error),
         };
         loop {

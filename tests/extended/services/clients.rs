@@ -74,7 +74,7 @@ async fn commands_apply_once_and_in_order_while_leaders_are_lost(nodes: [Network
     let (mut applied, (writes, ())) = (Vec::new(), tokio::join!(writes, faults));
     for (line, write) in (0..).zip(writes) {
         match within(write).await.unwrap() {
-            Err(CommandError::Offline(_)) => {}
+            Err(CommandError::Offline(..)) => {}
             outcome => {
                 applied.push(line);
                 assert_eq!(within(resume(outcome)).await, applied.len());
@@ -166,8 +166,8 @@ async fn client_needs_the_key_and_the_members_tickets_or_its_own_ticket(nodes: [
         Guarded::client_by_ticket(&nodes[5], group),
     ];
     for client in refused {
-        assert!(matches!(within(client.add()).await, Err(CommandError::Offline(_))));
-        assert!(matches!(within(client.total()).await, Err(QueryError::Offline(_))));
+        assert!(matches!(within(client.add()).await, Err(CommandError::Offline(..))));
+        assert!(matches!(within(client.total()).await, Err(QueryError::Offline(..))));
     }
     assert_eq!(within(Guarded::client(&nodes[3], key()).add()).await.unwrap(), 1);
     let client = Guarded::client_by_ticket(&nodes[4], group);
@@ -183,9 +183,10 @@ async fn group_without_clients_admits_nobody_by_its_id(nodes: [Network; 4]) {
     let client = builder.client_by_ticket(*members[0].id());
 
     let written = within(client.execute(JournalCommand::Write { line: 1 })).await;
-    assert!(matches!(written, Err(CommandError::Offline(_))));
+    let Err(CommandError::Offline(_, cause)) = written else { panic!("{written:?}") };
+    assert!(!cause.to_string().contains("no leader"), "{cause}");
     let read = within(client.query(JournalQuery::Lines {})).await;
-    assert!(matches!(read, Err(QueryError::Offline(_))));
+    assert!(matches!(read, Err(QueryError::Offline(_, of_query)) if of_query == cause));
 }
 
 #[mosaik::network_test(sim, seed = 1)]
@@ -202,7 +203,7 @@ async fn client_of_a_group_in_a_zone_must_be_in_it(nodes: [Network; 3]) {
     within(member.when().online()).await;
     assert_eq!(*within(declare(1).client().execute(2)).await.unwrap(), 2);
     for outsider in [declare(2).client(), declare(2).client_by_ticket(*member.id())] {
-        assert!(matches!(within(outsider.execute(1)).await, Err(CommandError::Offline(_))));
+        assert!(matches!(within(outsider.execute(1)).await, Err(CommandError::Offline(..))));
     }
 }
 

@@ -90,8 +90,8 @@ async fn write_with_a_key_applies_once(nodes: [Network; 2]) {
 #[mosaik::network_test(sim, seed = 1)]
 async fn client_is_offline_without_a_writer_and_holds_no_replica(nodes: [Network; 2]) {
     let client = Map::<u8, u8>::client(&nodes[1], "map");
-    assert_eq!(within(client.insert(1, 2)).await, Err(Error::Offline((1, 2))));
-    assert_eq!(within(client.get(&1)).await, Err(Error::Offline(())));
+    std::assert_matches!(within(client.insert(1, 2)).await, Err(Error::Offline((1, 2), _)));
+    std::assert_matches!(within(client.get(&1)).await, Err(Error::Offline(..)));
     assert!(nodes[1].discovery().me().groups().is_empty());
     assert!(nodes[1].readiness().reasons().concat().contains("has no member"));
 
@@ -133,7 +133,7 @@ async fn topics_and_locks_serve_only_their_zone_and_ticket_holders(nodes: [Netwo
     within(locks(1).lock(1)).await.unwrap().unlock().await.unwrap();
     // One is outside of the zone, and the other has no ticket of a client.
     for refused in [2, 3] {
-        assert!(matches!(topic(refused).push(8).await, Err(Error::Offline(_))));
+        assert!(matches!(topic(refused).push(8).await, Err(Error::Offline(..))));
         assert!(timeout(secs(20), topic(refused).after(Default::default()).next()).await.is_err());
         assert!(locks(refused).try_lock(1).await.is_err());
     }

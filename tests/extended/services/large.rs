@@ -495,7 +495,9 @@ async fn rebuild_leaves_outboxes_in_the_status_and_weak_queries_their_timeout() 
     eventually(secs(30), "the rebuild", || total(&bank).now_or_never().is_none()).await;
     assert_eq!(outboxes().await, before);
     let hurried = bank.with_timeout(Duration::from_millis(10));
-    assert!(matches!(total(&hurried).await, Err(QueryError::Offline(_))));
+    assert!(
+        matches!(total(&hurried).await, Err(QueryError::Offline(_, cause)) if !cause.to_string().contains("no leader"))
+    );
 
     let waiting = total(&bank);
     drop(gate);

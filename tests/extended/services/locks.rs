@@ -72,7 +72,7 @@ async fn work_of_a_cut_off_holder_ends_before_the_next_begins(nodes: [Network; 4
     assert_eq!(lost, Err(LockError::Lost));
     assert!(taken_at - lost_at > Duration::from_secs(1), "{:?}", taken_at - lost_at);
     let offline = within(client.try_lock(2)).await.unwrap_err();
-    assert_eq!(offline, LockError::Write(Error::Offline(())));
+    std::assert_matches!(offline, LockError::Write(Error::Offline(..)));
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]

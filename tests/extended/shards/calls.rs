@@ -44,10 +44,13 @@ fn commands_before_the_founding_keep_their_order_or_come_back() {
         let cluster = Cluster::unfounded::<Bank>(simulation, 3).await;
         let hurried = cluster.nodes[0].shards().client::<Bank>(key());
         assert!(
-            matches!(hurried.deposit(1, 100).await, Err(CommandError::Offline(back)) if back.len() == 1)
+            matches!(hurried.deposit(1, 100).await, Err(CommandError::Offline(back, _)) if back.len() == 1)
         );
-        assert!(matches!(hurried.total().await, Err(QueryError::Offline(_))));
-        assert!(hurried.refusal().unwrap().contains("`mosaik found bank --hosts 3`"));
+        let refusal = hurried.refusal().unwrap();
+        assert!(refusal.contains("`mosaik found bank --hosts 3`"));
+        assert!(
+            matches!(hurried.total().await, Err(QueryError::Offline(_, cause)) if cause.to_string() == refusal)
+        );
 
         let bank = cluster.bank();
         let [first, dropped, last] = [1, 2, 4].map(|coins| bank.deposit(1, coins));
@@ -72,7 +75,7 @@ fn wait_for_the_founding_id_counts_against_the_timeout() {
         assert_eq!(bank.refusal(), None);
         assert!(matches!(
             outcomes,
-            Ok((Err(CommandError::Offline(_)), Err(QueryError::Offline(_))))
+            Ok((Err(CommandError::Offline(..)), Err(QueryError::Offline(..))))
         ));
     });
 }
@@ -131,12 +134,12 @@ fn other_shards_serve_while_one_and_the_directory_are_down() {
             assert!(
                 matches!(
                     (&outcome, is_up),
-                    (Ok(1001), true) | (Err(CommandError::Offline(_)), false)
+                    (Ok(1001), true) | (Err(CommandError::Offline(..)), false)
                 ),
                 "{outcome:?}"
             );
         }
-        assert!(matches!(bank.total().await, Err(QueryError::Offline(_))));
+        assert!(matches!(bank.total().await, Err(QueryError::Offline(..))));
         assert_eq!(cluster.nodes[0].readiness().wait().now_or_never(), Some(Ok(())));
     });
 }

@@ -61,6 +61,6 @@ async fn all_members_may_restore_a_large_collection_at_once(nodes: [Network; 3])
 async fn member_that_is_cut_off_writes_no_backup(nodes: [Network; 3]) {
     let (groups, mut backup) = (founded(&nodes).await, Vec::new());
     nodes.partition(&[&[0], &[1, 2]]);
-    assert!(matches!(groups[0].backup(&mut backup).await, Err(BackupError::Offline)));
+    assert!(matches!(groups[0].backup(&mut backup).await, Err(BackupError::Offline(_))));
     assert!(backup.is_empty());
 }

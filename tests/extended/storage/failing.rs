@@ -57,7 +57,7 @@ fn full_disk_takes_the_group_offline_and_the_waiting_command_is_applied_once() {
                 (*it == GroupEvent::StorageFailed(error.clone())).then_some(())
             })
             .await;
-            assert!(matches!(group.execute(100).await, Err(CommandError::Offline(_))));
+            assert!(matches!(group.execute(100).await, Err(CommandError::Offline(..))));
             assert_eq!(
                 (total(&group), group.leave().await),
                 (before, Err(OperateError::StorageFailed))

@@ -9,7 +9,7 @@ use super::member::Store;
 use crate::{
     collections::types::{error::Error, version::Version},
     groups::{
-        CallAbort, CallOutcome, EncodedCall, GroupCaller, Index, InvalidCall, Kind,
+        Access, CallAbort, CallOutcome, EncodedCall, GroupCaller, Index, InvalidCall, Kind,
         MAX_COMMAND_BYTES, Reply, member::full::FullCause,
     },
     schema::EncodeError,
@@ -86,7 +86,7 @@ pub(crate) fn submit_until_applied(
         loop {
             response = match response {
                 Err(StoreCallError::Pending(call)) => call.wait().await,
-                Err(StoreCallError::Unknown(_) | StoreCallError::Failed(Error::Offline(()))) => {
+                Err(StoreCallError::Unknown(_) | StoreCallError::Failed(Error::Offline(..))) => {
                     let Ok(()) = when.online().or_ended().await else { return };
                     submit(&core, command.clone()).await
                 }
@@ -108,7 +108,7 @@ pub(super) fn refused<T>(invalid: InvalidCall, value: T) -> Error<T> {
 /// Returns the error of a call that has no response.
 pub(super) fn error_of<T>(core: &GroupCaller, outcome: CallOutcome, value: T) -> Error<T> {
     match outcome {
-        CallOutcome::Offline => Error::Offline(value),
+        CallOutcome::Offline => Error::Offline(value, core.cause(Access::Write)),
         CallOutcome::Timeout => Error::Timeout(value),
         CallOutcome::NotYet(needs) => Error::NotYet(value, core.formats().not_yet(needs)),
         CallOutcome::Outdated(reason) => Error::Outdated(value, reason.into()),
@@ -140,7 +140,7 @@ fn response_of(
         )) => Err(StoreCallError::Unknown(index)),
         Ok((_, CallOutcome::Lost)) => Err(StoreCallError::Unknown(Index::zero())),
         Ok((_, outcome)) => failed(error_of(&core, outcome, ())),
-        Err(CallAbort::QueueFull) => failed(Error::Offline(())),
+        Err(CallAbort::QueueFull) => failed(error_of(&core, CallOutcome::Offline, ())),
         Err(CallAbort::Ended) => failed(Error::ended(&core)),
     }
 }

@@ -27,7 +27,8 @@ use crate::{
         wire::put_number,
     },
     groups::{
-        CallAbort, CallOutcome, EncodedCall, Index, InvalidCall, Kind as CallKind, OnceKey, Reply,
+        Access, CallAbort, CallOutcome, EncodedCall, Index, InvalidCall, Kind as CallKind, OnceKey,
+        Reply,
         member::caller::StartedCall,
         services::clients::{ReadOptions, WeakReads, read_collection},
     },
@@ -244,7 +245,7 @@ impl Store {
         match response {
             Some(response) => response.map_err(|outcome| error_of(&self.core, outcome, ())),
             None if self.core.tasks().token().is_cancelled() => Err(Error::NetworkDown),
-            None => Err(Error::Offline(())),
+            None => Err(Error::Offline((), self.core.cause(Access::StrongRead))),
         }
     }
 
@@ -391,7 +392,9 @@ impl WriteProgress {
             }
             Ok((_, CallOutcome::Full { .. })) => Self::Full(store),
             Ok((_, outcome)) => Self::Failed(error_of(&store.core, outcome, ())),
-            Err(CallAbort::QueueFull) => Self::Failed(Error::Offline(())),
+            Err(CallAbort::QueueFull) => {
+                Self::Failed(error_of(&store.core, CallOutcome::Offline, ()))
+            }
             Err(CallAbort::Ended) => Self::Failed(Error::ended(&store.core)),
         }
     }

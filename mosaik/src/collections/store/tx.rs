@@ -60,9 +60,9 @@ pub enum TxError {
     /// Concurrent writes changed the values it read during each of 8 attempts. Nothing has changed.
     #[error("others were faster each time; nothing was changed")]
     Conflict,
-    /// There was no leader within the write timeout. Nothing has changed.
-    #[error("the replicated struct is offline; nothing was changed")]
-    Offline,
+    /// Like [`Error::Offline`](crate::collections::Error::Offline). Nothing has changed.
+    #[error("nothing was changed: {0}")]
+    Offline(crate::groups::OfflineCause),
     /// The transaction was submitted but got no response in time. It is applied at most once.
     /// Awaiting the same [`Transaction`](super::Transaction) again is safe; starting a new one
     /// could apply the changes twice.
@@ -113,7 +113,7 @@ impl From<Abort> for TxError {
 impl From<WriteError<()>> for TxError {
     fn from(error: WriteError<()>) -> Self {
         match error {
-            WriteError::Offline(()) => Self::Offline,
+            WriteError::Offline((), cause) => Self::Offline(cause),
             WriteError::Encoding((), error) => Self::Encoding(error),
             WriteError::TooLarge { size, limit, .. } => Self::TooLarge { size, limit },
             WriteError::Timeout(()) => Self::Timeout,

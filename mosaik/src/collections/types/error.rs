@@ -8,7 +8,7 @@ use super::version::Version;
 pub use crate::groups::member::full::FullCause;
 use crate::{
     functions::ErrorText,
-    groups::{GroupCaller, GroupFailure, NotYet, OnceError, RequestRefusal},
+    groups::{GroupCaller, GroupFailure, NotYet, OfflineCause, OnceError, RequestRefusal},
     schema::EncodeError,
 };
 
@@ -17,14 +17,11 @@ use crate::{
 #[derive(Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum Error<T> {
-    /// There was no leader within the write timeout: 2 s, unless
+    /// The collection did not serve this node within the timeout: 2 s, unless
     /// [`ConsensusConfig`](crate::groups::ConsensusConfig) changes it. Nothing was written: try
     /// again when the collection is [online](crate::collections::When::online).
-    /// [`When::refusal`](crate::collections::When::refusal) has the cause.
-    #[error(
-        "the collection is offline; nothing was written. If most of its writers are gone for good, it needs `recover`, unless it has `quorum = elastic`"
-    )]
-    Offline(T),
+    #[error("nothing was written: {1}")]
+    Offline(T, OfflineCause),
     /// The value could not be encoded. Nothing was written.
     #[error("it could not be encoded: {1}")]
     Encoding(T, EncodeError),
@@ -96,7 +93,7 @@ pub enum Error<T> {
 impl<T> fmt::Debug for Error<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Offline(_) => f.write_str("Offline"),
+            Self::Offline(_, cause) => write!(f, "Offline({cause:?})"),
             Self::Encoding(_, error) => write!(f, "Encoding({error:?})"),
             Self::TooLarge { size, limit, .. } => {
                 write!(f, "TooLarge {{ size: {size}, limit: {limit} }}")
@@ -128,7 +125,7 @@ impl<T> Error<T> {
     /// Maps the returned value and keeps the variant.
     pub(crate) fn map<U>(self, map: impl FnOnce(T) -> U) -> Error<U> {
         match self {
-            Self::Offline(value) => Error::Offline(map(value)),
+            Self::Offline(value, cause) => Error::Offline(map(value), cause),
             Self::Encoding(value, error) => Error::Encoding(map(value), error),
             Self::TooLarge { value, size, limit } => {
                 Error::TooLarge { value: map(value), size, limit }

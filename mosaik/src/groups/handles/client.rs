@@ -36,7 +36,7 @@ type QueryCaller<M> = PeerCaller<<M as StateMachine>::Query, <M as StateMachine>
 /// in call order. When the last one is dropped, their outstanding calls fail with `GroupTerminated`,
 /// unless the node has begun to stop: it then still sends them.
 ///
-/// If the members refuse a client, its calls fail with `Offline`, and it logs the cause after 5 s. If a
+/// If the members refuse a client, its calls fail with `Offline` and the cause, which it logs after 5 s. If a
 /// split divides an elastic group, a client cannot know which side will win, and may alternate between
 /// them. Its commands keep their order only within each side.
 ///
@@ -103,8 +103,7 @@ impl<M: StateMachine> Client<M> {
         self.connection().core.online()
     }
 
-    /// Returns the reason why the client is not [online](Self::online). Call it after a command's error
-    /// `Offline`, which holds none. A failed query leaves it as it is.
+    /// Returns the reason why the client is not [online](Self::online). A failed query leaves it as it is.
     #[must_use]
     pub fn refusal(&self) -> Option<String> {
         self.connection().core.refusal(Access::Call)
@@ -240,7 +239,7 @@ impl<M: StateMachine> Client<M> {
                 None if core.tasks().token().is_cancelled() => Err(QueryError::GroupTerminated),
                 None => Err(match connection.health.misfit() {
                     Some(why) => QueryError::Unanswerable(query, why),
-                    None => QueryError::Offline(query),
+                    None => QueryError::Offline(query, core.cause(Access::StrongRead)),
                 }),
             }
         })

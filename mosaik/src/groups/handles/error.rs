@@ -6,7 +6,7 @@ use super::pending::Pending;
 use crate::{
     functions::ErrorText,
     groups::{
-        member::calls::RequestRefusal,
+        member::{calls::RequestRefusal, condition::OfflineCause},
         replica::{format::NotYet, machine::StateMachine},
         types::{error::OnceError, index::Index},
     },
@@ -18,12 +18,11 @@ use crate::{
 #[derive(derive_more::Debug, Error)]
 #[non_exhaustive]
 pub enum CommandError<M: StateMachine> {
-    /// There was no leader, or the call queue was full, until the timeout. The commands were not
-    /// applied, and are returned so that they can be sent again. [`When::refusal`](crate::groups::When::refusal)
-    /// has the cause.
-    #[error("the group has no leader; nothing was applied")]
-    #[debug("Offline({} commands)", _0.len())]
-    Offline(Vec<M::Command>),
+    /// The group took no commands of this node until the timeout. They were not applied, and are returned
+    /// so that they can be sent again.
+    #[error("nothing was applied: {1}")]
+    #[debug("Offline({} commands, {_1:?})", _0.len())]
+    Offline(Vec<M::Command>, OfflineCause),
     /// The command was sent but got no response in time. It is applied at most once.
     /// [`Pending::retry`] safely resumes waiting for the same command.
     #[error("the group did not answer in time; the command may still be applied")]
@@ -133,10 +132,10 @@ pub enum CommandError<M: StateMachine> {
 #[derive(derive_more::Debug, Error)]
 #[non_exhaustive]
 pub enum QueryError<M: StateMachine> {
-    /// No leader could confirm in time that this member is up to date, or a client's query took too long.
-    #[error("the group has no leader that answers, or the query is too slow for `query_timeout`")]
-    #[debug("Offline")]
-    Offline(M::Query),
+    /// The member could not confirm in time that it is up to date, or a client's query got no response.
+    #[error("{1}")]
+    #[debug("Offline({_1:?})")]
+    Offline(M::Query, OfflineCause),
     /// The group was never joined, or has ended on this node: its last handle was dropped, the
     /// member has left, or the network has shut down.
     #[error("the group has ended on this node; if it has failed, `failure()` and the log say why")]

@@ -76,8 +76,6 @@ pub(crate) struct UntypedClient {
     limit: Duration,
 }
 
-const OFFLINE: &str = "the group did not respond in time; nothing was applied";
-
 impl UntypedClient {
     /// Returns `None` if the types are malformed. `limit` is the time for each call.
     pub(crate) fn new(
@@ -98,10 +96,7 @@ impl UntypedClient {
         key: Option<&OnceKey>,
     ) -> Result<Bytes, String> {
         let core = &self.client.connection.core;
-        let offline = || match core.refusal(Access::Call) {
-            Some(cause) => format!("{OFFLINE}: {cause}"),
-            None => OFFLINE.into(),
-        };
+        let offline = || format!("nothing was applied: {}", core.cause(Access::Write));
         timeout(self.limit, core.online()).await.map_err(|_| offline())?;
 
         let call = core.submit_once(EncodedCall::One(command), key, Kind::Response);
@@ -110,7 +105,8 @@ impl UntypedClient {
             _ => "the command is larger than 8 MiB".into(),
         })?;
 
-        Err(match core.outcome_within(call, Kind::Response, self.limit).await.or(Err(OFFLINE))? {
+        let outcome = core.outcome_within(call, Kind::Response, self.limit).await;
+        Err(match outcome.map_err(|_| offline())? {
             CallOutcome::Applied { reply, .. } => {
                 return Ok(Bytes::copy_from_slice(reply.as_bytes()));
             }
@@ -140,6 +136,9 @@ impl UntypedClient {
         };
 
         let answer = timeout(self.limit, connection.read_within(self.limit, attempt)).await;
-        answer.or(Err(OFFLINE))?.map_err(|error| error.to_string())
+        match answer {
+            Ok(answer) => answer.map_err(|error| error.to_string()),
+            Err(_) => Err(connection.core.cause(Access::StrongRead).to_string()),
+        }
     }
 }

@@ -14,7 +14,7 @@ use tokio::{
 
 use super::{
     calls::{CallOutcome, EncodedCall, Kind, OnceKey, Queue, SubmittedCall},
-    condition::{Access, LeaderStatus, MemberCondition, MemberRefusal, Presence},
+    condition::{Access, LeaderStatus, MemberCondition, MemberRefusal, OfflineCause, Presence},
     reader::ReaderControl,
 };
 use crate::{
@@ -103,10 +103,8 @@ pub(crate) struct GroupCaller {
     local: PeerId,
     discovery: Discovery,
     queue: Arc<Queue>,
-    /// Each part has one writer. A client's has only a status.
+    /// Each part has one writer. A client's has only a status and a diagnosis.
     pub(super) condition: watch::Sender<MemberCondition>,
-    /// The last diagnosis of why it is offline: a sentence with the group's name.
-    offline_cause: Mutex<Option<String>>,
     pub(crate) leaders: Arc<LeaderCounts>,
     pub(crate) reader: ReaderControl,
     failure: OnceLock<GroupFailure>,
@@ -127,7 +125,6 @@ impl GroupCaller {
             discovery,
             queue: Arc::new(Queue::new()),
             condition: watch::Sender::default(),
-            offline_cause: Mutex::default(),
             failure: OnceLock::new(),
             shutdown,
             random,
@@ -229,23 +226,24 @@ impl GroupCaller {
     }
 
     pub(crate) fn condition(&self) -> MemberCondition {
-        *self.condition.borrow()
+        self.condition.borrow().clone()
     }
 
     pub(crate) fn serves(&self, access: Access) -> bool {
         self.condition.borrow().serves(access)
     }
 
-    /// Returns the reason why an access is refused, as a sentence with the group's name. The released
-    /// errors `Offline` have no field for it.
+    /// Returns the reason why an access is refused now, as a sentence with the group's name.
     pub(crate) fn refusal(&self, access: Access) -> Option<String> {
-        let refusal = self.condition().check(access).err()?;
-        let cause = match refusal {
-            MemberRefusal::Offline if self.queue.is_closed() => Some(self.end_reason().to_string()),
-            MemberRefusal::Offline => self.offline_cause.lock().clone(),
-            _ => None,
-        };
-        cause.or_else(|| Some(format!("{} {refusal}", self.config.title.name)))
+        (!self.serves(access)).then(|| self.cause(access).to_string())
+    }
+
+    /// Returns the reason why an access was not served in time, for an error `Offline`.
+    pub(crate) fn cause(&self, access: Access) -> OfflineCause {
+        if self.queue.is_closed() {
+            return OfflineCause::new(Some(MemberRefusal::Offline), self.end_reason().to_string());
+        }
+        self.condition.borrow().cause(access, &self.config.title.name)
     }
 
     /// Wakes the watchers even if nothing has changed: some wait for the Raft node, which has no channel.
@@ -258,8 +256,11 @@ impl GroupCaller {
         });
     }
 
-    pub(crate) fn set_offline_cause(&self, cause: Option<String>) {
-        *self.offline_cause.lock() = cause;
+    pub(crate) fn set_diagnosis(&self, diagnosis: Option<OfflineCause>) {
+        self.condition.send_if_modified(|known| {
+            known.diagnosis = diagnosis;
+            false
+        });
     }
 
     pub(crate) fn set_client_presence(&self, presence: Presence) {

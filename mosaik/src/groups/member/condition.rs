@@ -1,6 +1,6 @@
 //! A member's condition, and the one decision whether it serves an access.
 
-use std::ops::Deref;
+use std::{ops::Deref, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
@@ -36,7 +36,7 @@ pub(crate) enum Access {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[non_exhaustive]
 pub enum MemberRefusal {
-    /// It has no leader with a quorum, or has not caught up with that.
+    /// It has no leader with a quorum, or has not caught up with that. A client reaches no leader that admits it.
     #[error("has no leader that serves this node")]
     Offline,
     /// The group has not [migrated](crate::guide::upgrading#migrations) to its version yet.
@@ -51,6 +51,40 @@ pub enum MemberRefusal {
     /// Its state may not be the acknowledged one.
     #[error("is not confirmed on this node")]
     Unconfirmed,
+}
+
+/// The reason why a call has failed with `Offline`. Its text names the group and what to do, in the words of
+/// `mosaik status`.
+///
+/// ```no_run
+/// use mosaik::groups::{CommandError, MemberRefusal};
+///
+/// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>, command: M::Command) {
+/// if let Err(CommandError::Offline(_, cause)) = group.execute(command).await {
+///     let needs_operator = cause.refusal() == Some(MemberRefusal::AwaitsRestore);
+///     eprintln!("not applied: {cause}");
+/// }
+/// # }
+/// ```
+#[derive(Clone, derive_more::Debug, PartialEq, Eq, thiserror::Error)]
+#[debug("{text:?}")]
+#[error("{text}")]
+pub struct OfflineCause {
+    refusal: Option<MemberRefusal>,
+    text: Arc<str>,
+}
+
+impl OfflineCause {
+    pub(crate) fn new(refusal: Option<MemberRefusal>, text: impl Into<Arc<str>>) -> Self {
+        Self { refusal, text: text.into() }
+    }
+
+    /// Returns the condition that ruled the call out. It is `None` if the group serves this node, and was only
+    /// too slow.
+    #[must_use]
+    pub fn refusal(&self) -> Option<MemberRefusal> {
+        self.refusal
+    }
 }
 
 /// The member's part in its group.
@@ -97,11 +131,13 @@ pub(crate) enum Standing {
 }
 
 /// All that decides which accesses a member serves.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MemberCondition {
     pub(super) status: LeaderStatus,
     pub(super) content: Content,
     pub(super) standing: Standing,
+    /// Why it is offline or too slow, as the writer of `status` has found. A change wakes no watcher.
+    pub(super) diagnosis: Option<OfflineCause>,
 }
 
 impl Deref for MemberCondition {
@@ -162,6 +198,22 @@ impl MemberCondition {
         }
     }
 
+    /// Returns the reason why an access of the group `name` was not served in time.
+    pub(super) fn cause(&self, access: Access, name: &str) -> OfflineCause {
+        let refusal = self.check(access).err();
+        let text = match (refusal, &self.diagnosis) {
+            (None | Some(MemberRefusal::Offline), Some(diagnosis)) => return diagnosis.clone(),
+            (Some(refusal), _) => format!("{name} {refusal}"),
+            (None, None) if matches!(access, Access::WeakRead | Access::StrongRead) => format!(
+                "{name} has not responded in time: the read is too slow for `query_timeout`, or the leader has just changed"
+            ),
+            (None, None) => format!(
+                "{name} has not responded in time: too many calls wait, or the leader has just changed"
+            ),
+        };
+        OfflineCause::new(refusal, text)
+    }
+
     pub(crate) fn serves(&self, access: Access) -> bool {
         self.check(access).is_ok()
     }
@@ -182,6 +234,7 @@ mod tests {
             status: LeaderStatus { presence, ..LeaderStatus::default() },
             content,
             standing,
+            diagnosis: None,
         };
 
         let empty = condition(Presence::Offline, Content::AwaitsRestore, Standing::Unconfirmed);
@@ -192,5 +245,24 @@ mod tests {
         assert_eq!(outdated.check(Access::Write), Err(MemberRefusal::AwaitsMigration));
         assert_eq!(outdated.check(Access::OwnState), Err(MemberRefusal::Unconfirmed));
         assert!(outdated.serves(Access::LogCommands) && outdated.serves(Access::OwnResults));
+    }
+
+    #[test]
+    fn diagnosis_explains_only_an_outage_or_a_delay() {
+        let diagnosis = OfflineCause::new(Some(MemberRefusal::Offline), "bank has no quorum");
+        let mut condition =
+            MemberCondition { diagnosis: Some(diagnosis.clone()), ..MemberCondition::default() };
+        assert_eq!(condition.cause(Access::Write, "bank"), diagnosis);
+
+        condition.content = Content::AwaitsRestore;
+        let cause = condition.cause(Access::Write, "bank");
+        assert_eq!(cause.refusal(), Some(MemberRefusal::AwaitsRestore));
+        assert_eq!(cause.to_string(), "bank is empty, and waits for `mosaik restore`");
+
+        let mut online = MemberCondition::default();
+        online.status.presence = Presence::Online;
+        let cause = online.cause(Access::StrongRead, "bank");
+        assert_eq!(cause.refusal(), None);
+        assert!(cause.to_string().contains("`query_timeout`"), "{cause}");
     }
 }

@@ -14,12 +14,20 @@ use std::{
 use arc_swap::{ArcSwap, ArcSwapOption};
 use tokio::sync::{broadcast, mpsc, oneshot, watch};
 
-pub(crate) use self::writers::{AppliedWriter, MemberWriter};
 use super::{
-    content::CollectionContent, membership::SharedMembership, meter::MemberCounters,
-    monitors::ReplicaMonitors, query_gate::QueryGate, reader::ReaderControl,
-    results::MemberResults, served_readers::ServedReaders, services::ServiceList,
-    staleness::record_freshness, time::GroupClock, upkeep::MemberUpkeep,
+    condition::{Access, OfflineCause},
+    content::CollectionContent,
+    membership::SharedMembership,
+    meter::MemberCounters,
+    monitors::ReplicaMonitors,
+    query_gate::QueryGate,
+    reader::ReaderControl,
+    results::MemberResults,
+    served_readers::ServedReaders,
+    services::ServiceList,
+    staleness::record_freshness,
+    time::GroupClock,
+    upkeep::MemberUpkeep,
 };
 use crate::{
     functions::UnlistedHandler,
@@ -44,6 +52,8 @@ use crate::{
     lifecycle::EventSender,
     util::{sync::Mutex, watching::WatchReader},
 };
+
+pub(crate) use self::writers::{AppliedWriter, MemberWriter};
 
 /// The number of events that a receiver may fall behind. Beyond it, the receiver loses the oldest
 /// and learns how many it missed.
@@ -346,8 +356,13 @@ impl MemberState {
 
     /// Publishes the reason why the running member cannot serve, for its node's readiness and its callers.
     pub(crate) fn set_unready(&self, unready: Option<Unready>) {
+        let refusal = self.condition().check(Access::LogEntry).err();
+        // A member that serves may still wait before it is ready, which delays no call.
+        let delays_calls = refusal.is_some() || matches!(unready, Some(Unready::Lagging(_)));
         self.health.set(unready);
-        self.set_offline_cause(self.health.unready());
+
+        let reason = if delays_calls { self.health.unready() } else { None };
+        self.set_diagnosis(reason.map(|reason| OfflineCause::new(refusal, reason)));
     }
 
     /// Ends the member: its calls fail, and its tasks are cancelled.

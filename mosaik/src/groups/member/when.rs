@@ -97,17 +97,7 @@ impl When {
     }
 
     /// Returns the reason why a command of this node would not take effect now, in the words of
-    /// `mosaik status`. Call it after an error `Offline`, which holds none.
-    ///
-    /// ```no_run
-    /// use mosaik::groups::CommandError;
-    ///
-    /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>, command: M::Command) -> anyhow::Result<()> {
-    /// if let Err(CommandError::Offline(_)) = group.execute(command).await {
-    ///     eprintln!("not applied: {}", group.when().refusal().unwrap_or_default());
-    /// }
-    /// # Ok(()) }
-    /// ```
+    /// `mosaik status`.
     #[must_use]
     pub fn refusal(&self) -> Option<String> {
         self.0.refusal(Access::Write)

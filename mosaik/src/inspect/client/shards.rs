@@ -13,11 +13,11 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use super::GroupCall;
 use crate::{
     groups::{
-        BackupError, Consistency, GroupKey,
+        Consistency, GroupKey,
         commands::backup::{PART_MAGIC, check_magic},
     },
     id::{Digest, GroupId, PeerId},
-    inspect::{InspectError, InspectRefusal, Inspector},
+    inspect::{FailureKind, InspectError, InspectRefusal, Inspector},
     shards::{
         CallKind, Error, HostCaller, Manifest, OperatorKey,
         backup::{self, ServiceOperator, ShardAddress},
@@ -197,14 +197,8 @@ fn failure(name: &str, shard: u32, verb: &str, error: &InspectError) -> Error {
 
 /// Returns true if a request has met a change of leader, a move or another attempt, or has lost its connection.
 fn may_pass(error: &InspectError) -> bool {
-    use BackupError::{GroupTerminated, Interrupted, NotNew, Offline};
     match error {
-        // The protocol of earlier releases carries only a member's text.
-        InspectError::Refused(InspectRefusal::Failed(text)) => {
-            [Interrupted, Offline, NotNew, GroupTerminated]
-                .iter()
-                .any(|error| error.to_string() == *text)
-        }
+        InspectError::Refused(InspectRefusal::Failed(_, kind)) => *kind != FailureKind::Other,
         InspectError::Refused(InspectRefusal::Busy | InspectRefusal::NotFound) => true,
         error => error.is_silence(),
     }

@@ -111,7 +111,7 @@ impl InspectServer {
         let access = self.admit(operator, Box::new(check))?;
 
         match member.failure() {
-            Some(failure) => Err(InspectRefusal::Failed(failure.to_string())),
+            Some(failure) => Err(InspectRefusal::failed(failure)),
             None => Ok((member, access)),
         }
     }

@@ -13,7 +13,7 @@ use crate::{
     },
     id::{PeerId, StreamId},
     inspect::{
-        InspectRefusal,
+        FailureKind, InspectRefusal,
         protocol::{
             InspectResponse, MAX_ENTRY_BYTES, MAX_TAP_ITEMS, RESPONSE_BYTES, SAMPLE_ITEMS,
             SAMPLE_PAUSE,
@@ -39,7 +39,7 @@ pub(super) fn tap_outbox(
     if member.config().zone.is_some() {
         return Err(InspectRefusal::InTrustZone);
     }
-    ensure_restored(member).map_err(InspectRefusal::Failed)?;
+    ensure_restored(member).map_err(InspectRefusal::failed)?;
 
     let outbox =
         member.service::<Outboxes>().all().into_iter().find(|outbox| outbox.name() == name);
@@ -52,7 +52,7 @@ pub(super) fn tap_outbox(
         let after = batch.items.last().map_or(batch.after, |(offset, _)| *offset);
         Some((InspectResponse::OutboxItems(batch), (outbox, Some(after))))
     });
-    let offline = InspectRefusal::Failed("the member is offline".into());
+    let offline = InspectRefusal::Failed("the member is offline".into(), FailureKind::Offline);
     Ok((first, batches.chain(stream::iter([InspectResponse::Refused(offline)])).boxed()))
 }
 
@@ -101,9 +101,9 @@ impl InspectServer {
         }
         if member.formats().claim().migrates {
             let reason = "its copy waits for a migration; ask a member of the previous version";
-            return Err(InspectRefusal::Failed(reason.into()));
+            return Err(InspectRefusal::failed(reason));
         }
-        ensure_restored(&member).map_err(InspectRefusal::Failed)?;
+        ensure_restored(&member).map_err(InspectRefusal::failed)?;
 
         let content = member.collection().ok_or(InspectRefusal::NotFound)?.clone();
         let (version, entries) = self.scan(&content, &filter).await?;

@@ -246,8 +246,7 @@ impl InspectServer {
                 let name = &member.config().title.name;
                 let by = operator.fmt_short();
                 tracing::info!("{name}: the operator {by} requests {change}");
-                let changed = member.operate(change.into()).await;
-                changed.map_err(|error| InspectRefusal::Failed(error.to_string()))?;
+                member.operate(change.into()).await?;
                 InspectResponse::Done
             }
             InspectRequest::Download(span) => {

@@ -20,11 +20,11 @@ use crate::{
             upkeep::{self, UpkeepRequest},
         },
         member::{content::RowWrite, full::FullCause},
-        services::outbox::Outboxes,
+        services::outbox::{CursorError, Outboxes},
     },
     id::PeerId,
     inspect::{
-        CursorChange, InspectRefusal,
+        CursorChange, FailureKind, InspectRefusal,
         protocol::{CHUNK_BYTES, GroupOperation, InspectResponse, WORKING_PAUSE},
     },
     util::fmt::shown,
@@ -77,7 +77,7 @@ pub(super) fn start(
         (GroupOperation::Backup { is_local }, _) => ("a backup", backup(member, is_local).boxed()),
         // The restore checks this too, but only after the upload.
         (GroupOperation::Restore, _) if !member.origin().is_new() => {
-            return Err(failed(BackupError::NotNew));
+            return Err(BackupError::NotNew.into());
         }
         (GroupOperation::Restore, Some(upload)) => {
             ("a restore", restore(member, upload, progress).boxed())
@@ -114,11 +114,11 @@ fn once(response: InspectResponse) -> Feed {
 }
 
 fn failed(error: impl Display) -> InspectRefusal {
-    InspectRefusal::Failed(error.to_string())
+    InspectRefusal::failed(error)
 }
 
 async fn operate(member: Arc<MemberState>, operation: Operation) -> Result<Feed, InspectRefusal> {
-    member.operate(operation).await.map_err(failed)?;
+    member.operate(operation).await?;
     Ok(once(InspectResponse::Done))
 }
 
@@ -148,30 +148,37 @@ pub(super) async fn cursors(
         .find(|candidate| candidate.name() == outbox)
         .ok_or(InspectRefusal::NotFound)?;
 
-    let cursors = outbox.cursors(member, change).await.map_err(failed)?;
+    let cursors = outbox.cursors(member, change).await.map_err(|error| {
+        let kind = match error {
+            CursorError::Offline(_) => FailureKind::Offline,
+            CursorError::Interrupted(_) => FailureKind::Interrupted,
+            CursorError::UnknownName | CursorError::UnknownOffset => FailureKind::Other,
+        };
+        InspectRefusal::Failed(error.to_string(), kind)
+    })?;
     let skipped = cursors.iter().map(|cursor| cursor.skipped.clone()).collect();
     Ok(InspectResponse::Cursors(cursors, skipped))
 }
 
 async fn reset_time(member: Arc<MemberState>) -> Result<Feed, InspectRefusal> {
-    time_reset::reset(&member, None).await.map_err(failed)?;
+    time_reset::reset(&member, None).await?;
     Ok(once(InspectResponse::Done))
 }
 
 async fn raise_tokens(member: Arc<MemberState>, above: u64) -> Result<Feed, InspectRefusal> {
-    time_reset::raise_tokens(&member, above).await.map_err(failed)?;
+    time_reset::raise_tokens(&member, above).await?;
     Ok(once(InspectResponse::Done))
 }
 
 async fn scrub(member: Arc<MemberState>, responses: KeptResponses) -> Result<Feed, InspectRefusal> {
-    Ok(once(InspectResponse::Scrubbed(scrub::scrub(&member, responses).await.map_err(failed)?)))
+    Ok(once(InspectResponse::Scrubbed(scrub::scrub(&member, responses).await?)))
 }
 
 async fn set_frozen(member: Arc<MemberState>, is_frozen: bool) -> Result<Feed, InspectRefusal> {
     if is_frozen {
         backup::ensure_restored(&member).map_err(failed)?;
     }
-    upkeep::request(&member, UpkeepRequest::SetFrozen(is_frozen)).await.map_err(failed)?;
+    upkeep::request(&member, UpkeepRequest::SetFrozen(is_frozen)).await?;
     Ok(once(InspectResponse::Done))
 }
 
@@ -207,7 +214,7 @@ pub(super) fn read_state(
 
 async fn backup(member: Arc<MemberState>, is_local: bool) -> Result<Feed, InspectRefusal> {
     let consistency = if is_local { Consistency::Weak } else { Consistency::Strong };
-    let (index, backup) = encode_backup(&member, consistency).await.map_err(failed)?;
+    let (index, backup) = encode_backup(&member, consistency).await?;
     let start = InspectResponse::Backup { index: index.0, bytes: backup.len as u64 };
     let chunks = backup.in_chunks(CHUNK_BYTES).map(|chunk| match chunk {
         Ok(chunk) => InspectResponse::Chunk(chunk),
@@ -222,7 +229,7 @@ async fn restore(
     progress: watch::Sender<RestoreProgress>,
 ) -> Result<Feed, InspectRefusal> {
     let publish = |bytes, total| _ = progress.send_replace(Some((bytes as u64, total as u64)));
-    backup::restore(&member, upload, &publish).await.map_err(failed)?;
+    backup::restore(&member, upload, &publish).await?;
     let last = InspectResponse::Working(*progress.borrow());
     Ok(stream::iter([last, InspectResponse::Done]).boxed())
 }
@@ -245,7 +252,7 @@ async fn write(member: Arc<MemberState>, upload: DuplexStream) -> Result<Feed, I
         member.outcome_within(call.map_err(|_| too_large())?, Kind::Execute, WRITE_TIMEOUT);
     let outcome = outcome.await.map_err(|abort| match abort {
         CallAbort::QueueFull => InspectRefusal::Busy,
-        CallAbort::Ended => failed(OperateError::GroupTerminated),
+        CallAbort::Ended => OperateError::GroupTerminated.into(),
     })?;
 
     match outcome {
@@ -258,9 +265,8 @@ async fn write(member: Arc<MemberState>, upload: DuplexStream) -> Result<Feed, I
             Err(failed(format!("nothing was written: {refusal}")))
         }
         CallOutcome::Offline => {
-            let cause = member.refusal(Access::Write).map(|cause| format!(": {cause}"));
-            let cause = cause.unwrap_or_default();
-            Err(failed(format!("the collection is offline; nothing was written{cause}")))
+            let reason = format!("nothing was written: {}", member.cause(Access::Write));
+            Err(InspectRefusal::Failed(reason, FailureKind::Offline))
         }
         CallOutcome::Full { .. } => {
             let cause = FullCause::of(&member);
@@ -269,6 +275,9 @@ async fn write(member: Arc<MemberState>, upload: DuplexStream) -> Result<Feed, I
         CallOutcome::Rejected { .. } | CallOutcome::Panicked { .. } => {
             Err(failed("the members refused it; nothing was written. The leader's log says why"))
         }
-        _ => Err(failed("the collection did not respond in time; it may still be written")),
+        _ => {
+            let reason = "the collection did not respond in time; it may still be written";
+            Err(InspectRefusal::Failed(reason.into(), FailureKind::Interrupted))
+        }
     }
 }

@@ -155,12 +155,12 @@ async fn failed_write_returns_its_input(nodes: [Network; 2]) {
     let writes = [lonely.push_back(1).boxed(), lonely.push_front(1).boxed()];
     let writes = writes.into_iter().chain([lonely.insert(0, 1).boxed()]);
     for outcome in within(secs(10), "answers", join_all(writes)).await {
-        assert_eq!(outcome, Err(Error::Offline(1)));
+        std::assert_matches!(outcome, Err(Error::Offline(1, _)));
     }
-    assert_eq!(lonely.remove(7).await, Err(Error::Offline(7)));
-    assert_eq!(lonely.remove_and_get(7).await, Err(Error::Offline(7)));
-    assert_eq!(lonely.pop_back_and_get().await, Err(Error::Offline(())));
-    assert_eq!(lonely.extend([1, 2]).await, Err(Error::Offline(vec![1, 2])));
+    std::assert_matches!(lonely.remove(7).await, Err(Error::Offline(7, _)));
+    std::assert_matches!(lonely.remove_and_get(7).await, Err(Error::Offline(7, _)));
+    std::assert_matches!(lonely.pop_back_and_get().await, Err(Error::Offline(..)));
+    std::assert_matches!(lonely.extend([1, 2]).await, Err(Error::Offline(back, _)) if back == [1, 2]);
 }
 
 /// Elements of any serde type: one that has no order and no equality.

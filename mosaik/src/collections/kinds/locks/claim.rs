@@ -112,7 +112,7 @@ impl<K: Key> ClaimId<K> {
         sent: impl Future<Output = Result<(LockStatus, Instant), Error<()>>>,
     ) -> Result<(LockStatus, Instant), Error<()>> {
         let mut outcome = sent.await;
-        while let Err(Error::Offline(()) | Error::Timeout(()) | Error::Lost(())) = outcome {
+        while let Err(Error::Offline(..) | Error::Timeout(()) | Error::Lost(())) = outcome {
             let store = self.port.store();
             store.when().online().or_ended().await.map_err(|_| Error::ended(store.core()))?;
             outcome = self.send(op).await;
@@ -286,7 +286,7 @@ pub(super) async fn attempt<K: Key>(
 ) -> Result<Option<LockGuard<K>>, LockError> {
     let mut claim = Claim::new(port, key)?;
     let outcome = claim.id.send(op::TRY_LOCK).await;
-    claim.is_absent = matches!(outcome, Ok((LockStatus::Absent, _)) | Err(Error::Offline(())));
+    claim.is_absent = matches!(outcome, Ok((LockStatus::Absent, _)) | Err(Error::Offline(..)));
 
     match outcome? {
         (LockStatus::Held(token), at) if claim.is_fresh(at) => Ok(Some(claim.hold(token, at))),

@@ -139,7 +139,7 @@ impl<T: Value> WorkQueue<T, true> {
 
             match waiter.next() {
                 Some(Ok(job)) => return Ok(job.seen()),
-                Some(Err(Error::Offline(()))) => {
+                Some(Err(Error::Offline(..))) => {
                     self.when()
                         .online()
                         .or_ended()

@@ -104,7 +104,7 @@ pub(crate) async fn encode_backup(
     }
 
     // Without a quorum, the state may still wait for its migration.
-    let format = format.ok_or(BackupError::Offline)?;
+    let format = format.ok_or_else(|| BackupError::offline(core))?;
 
     // A local backup rescues what there is.
     if consistency == Consistency::Strong && !core.config().is_collection() {
@@ -172,7 +172,7 @@ async fn encode_snapshot(
         };
         let encoded = core.tasks().blocking("groups.backup", encode).await;
         encoded
-            .ok_or(BackupError::Offline)?
+            .ok_or_else(|| BackupError::offline(core))?
             .map_err(|error| SnapshotError::State(StateError(error.to_string())))
     } else {
         node_with(core, consistency).await?.encode_state().await
@@ -183,7 +183,7 @@ async fn encode_snapshot(
             BackupError::State(format!("the state cannot be encoded: {error}"))
         }
         SnapshotError::Storage(error) => BackupError::Io(io::Error::other(error)),
-        SnapshotError::Interrupted => BackupError::Offline,
+        SnapshotError::Interrupted => BackupError::offline(core),
     })
 }
 
@@ -254,7 +254,7 @@ async fn node_with(
     };
 
     let found = timeout(core.config().consensus().query_timeout, found);
-    found.await.ok().flatten().ok_or(BackupError::Offline)
+    found.await.ok().flatten().ok_or_else(|| BackupError::offline(core))
 }
 
 fn unreadable(error: String) -> BackupError {

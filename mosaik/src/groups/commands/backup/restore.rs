@@ -201,7 +201,7 @@ async fn restore_file(
 
     let node = core.tasks().until_cancelled(node_with(core, Consistency::Strong)).await;
     let node = node.ok_or(BackupError::GroupTerminated)??;
-    let log = core.formats().log().ok_or(BackupError::Offline)?;
+    let log = core.formats().log().ok_or_else(|| BackupError::offline(core))?;
 
     let state = state_of(core, file, format).await?;
     let time = state.time;
@@ -227,7 +227,7 @@ async fn replicate(
         OperateError::Unsuitable(..) => {
             BackupError::State(format!("the backup's time was reset, and {error}"))
         }
-        _ => BackupError::Offline,
+        _ => BackupError::offline(core),
     })?;
 
     let applied = log_parts(core, node, backup, progress);

@@ -21,9 +21,9 @@ pub(crate) async fn verify_state(
     index: Index,
     replacements: u64,
 ) -> Result<(), BackupError> {
-    let incarnation = core.node().ok_or(BackupError::Offline)?.incarnation();
+    let incarnation = core.node().ok_or_else(|| BackupError::offline(core))?.incarnation();
     if !notify_leader(core, &WorkerNotice::Compare { incarnation }) {
-        return Err(BackupError::Offline);
+        return Err(BackupError::offline(core));
     }
 
     let differs = |state: &ResultsState| {

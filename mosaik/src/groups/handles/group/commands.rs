@@ -5,7 +5,7 @@ use std::{marker::PhantomData, sync::Arc, time::Duration};
 use super::Group;
 use crate::{
     groups::{
-        GroupCaller,
+        Access, GroupCaller,
         handles::{error::CommandError, link::CommandMode, pending::Pending},
         member::{
             caller::{CallAbort, InvalidCall, StartedCall},
@@ -278,7 +278,9 @@ impl<M: StateMachine> CommandSender<M> {
 
         match self.core().outcome_of(started, kind).await {
             Ok((id, outcome)) => Ok((id, outcome, commands)),
-            Err(CallAbort::QueueFull) => Err(CommandError::Offline(commands())),
+            Err(CallAbort::QueueFull) => {
+                Err(CommandError::Offline(commands(), self.core().cause(Access::Write)))
+            }
             Err(CallAbort::Ended) => Err(CommandError::GroupTerminated),
         }
     }
@@ -317,7 +319,9 @@ impl<M: StateMachine> CommandSender<M> {
         commands: impl FnOnce() -> Vec<M::Command>,
     ) -> CommandError<M> {
         match outcome {
-            CallOutcome::Offline => CommandError::Offline(commands()),
+            CallOutcome::Offline => {
+                CommandError::Offline(commands(), self.core().cause(Access::Write))
+            }
             CallOutcome::Timeout => {
                 CommandError::Timeout(Pending { sender: self.clone(), id, count, kept: true })
             }

@@ -82,7 +82,8 @@ impl<M: StateMachine> Group<M> {
         let started = match consistency {
             _ if shared.has_ended() => QueryProgress::Done(Err(QueryError::GroupTerminated)),
             Consistency::Weak if !shared.core().serves(Access::WeakRead) => {
-                QueryProgress::Done(Err(QueryError::Offline(query)))
+                let cause = shared.core().cause(Access::WeakRead);
+                QueryProgress::Done(Err(QueryError::Offline(query, cause)))
             }
             Consistency::Weak => match shared.published().rebuild() {
                 None => QueryProgress::Done(Ok(shared.query(query))),
@@ -113,7 +114,7 @@ impl<M: StateMachine> Group<M> {
             }
             Err(match shared.has_ended() {
                 true => QueryError::GroupTerminated,
-                false => QueryError::Offline(query),
+                false => QueryError::Offline(query, shared.core().cause(Access::StrongRead)),
             })
         }
     }

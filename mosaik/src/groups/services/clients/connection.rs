@@ -88,6 +88,14 @@ impl ClientError {
         matches!(self, Self::Refused | Self::NotStrict | Self::FoundedAnew | Self::UncheckedMembers)
     }
 
+    pub(super) fn refusal(&self) -> MemberRefusal {
+        match self {
+            Self::NoState(refusal) => *refusal,
+            Self::NotYet => MemberRefusal::AwaitsMigration,
+            _ => MemberRefusal::Offline,
+        }
+    }
+
     pub(super) fn label(&self) -> &'static str {
         match self {
             Self::NoMembers | Self::Unproved => "no_members",

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::ClientError;
 use crate::{
-    groups::{GroupCaller, member::calls::Queue},
+    groups::{GroupCaller, OfflineCause, member::calls::Queue},
     id::GroupId,
     lifecycle::ReadinessGuard,
     telemetry::{self, Metered, Reasons, Sample},
@@ -123,6 +123,7 @@ impl ClientHealth {
         }
 
         self.update(|state| {
+            self.core.set_diagnosis(None);
             state.refusal = None;
             state.refused_at = None;
             if state.outage.take().is_some_and(|(_, is_logged)| is_logged) {
@@ -136,9 +137,9 @@ impl ClientHealth {
         let config = self.core.config();
         let reason = format!("{} {error}", config.title.name);
         self.meter.failures.count(error.label());
-        self.core.set_offline_cause(Some(reason.clone()));
 
         self.update(|state| {
+            self.core.set_diagnosis(Some(OfflineCause::new(Some(error.refusal()), &*reason)));
             let (since, is_logged) = state.outage.get_or_insert((Instant::now(), false));
             if since.elapsed() >= SILENCE && !std::mem::replace(is_logged, true) {
                 tracing::warn!(group = %config.id.fmt_short(), "this client is offline: {reason}");

@@ -1,6 +1,6 @@
 //! A named subscription's cursor: tracks the items that are done, and writes their offset to the group.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{collections::VecDeque, ops::Deref, sync::Arc, time::Duration};
 
 use tokio::{
     sync::{
@@ -13,7 +13,7 @@ use tokio::{
 use super::{OutboxError, lease::SubscriberLease};
 use crate::{
     groups::{
-        CallOutcome, GroupCaller,
+        Access, CallOutcome, GroupCaller, MemberRefusal, OfflineCause,
         member::calls::{RequestRefusal, SLOW_COMMIT},
         replica::outbox::{
             Offset,
@@ -54,13 +54,22 @@ pub(super) async fn execute(
         Some(CallOutcome::Refused { refusal: RequestRefusal::NotAllowed, .. }) => {
             Err(OutboxError::NotAllowed)
         }
-        Some(CallOutcome::Refused { .. }) => {
+        Some(CallOutcome::NotYet(needs)) => {
+            let text = core.formats().not_yet(needs).to_string();
+            Err(OutboxError::Offline(OfflineCause::new(Some(MemberRefusal::AwaitsMigration), text)))
+        }
+        Some(CallOutcome::Refused { refusal, .. }) => {
             // The callers retry, and a frozen group logs each attempt.
             core.tasks().pause(Duration::from_secs(1)).await;
-            Err(OutboxError::Offline)
+            let text = format!("{} refuses it: {refusal}", core.config().title.name);
+            let condition = match refusal {
+                RequestRefusal::Frozen => MemberRefusal::Frozen,
+                _ => MemberRefusal::Offline,
+            };
+            Err(OutboxError::Offline(OfflineCause::new(Some(condition), text)))
         }
         _ if core.tasks().token().is_cancelled() => Err(OutboxError::GroupTerminated),
-        _ => Err(OutboxError::Offline),
+        _ => Err(OutboxError::Offline(core.cause(Access::Write))),
     }
 }
 
@@ -96,16 +105,18 @@ pub(super) struct CursorMarks {
 
 impl CursorMarks {
     /// Waits until the group has the current mark.
-    pub(super) fn flush(
+    pub(super) fn flush<C: Deref<Target = GroupCaller>>(
         &self,
-        limit: Duration,
-    ) -> impl Future<Output = Result<(), OutboxError>> + use<> {
+        core: C,
+    ) -> impl Future<Output = Result<(), OutboxError>> + use<C> {
         let marked = *self.marked.lock();
         let mut written = self.written.subscribe();
         async move {
             let has_ended =
                 written.wait_for(|state| !state.as_ref().is_ok_and(|mark| *mark < marked));
-            let written = timeout(limit, has_ended).await.or(Err(OutboxError::Offline))?;
+            let Ok(written) = timeout(core.limit(), has_ended).await else {
+                return Err(OutboxError::Offline(core.cause(Access::Write)));
+            };
             written.or(Err(OutboxError::GroupTerminated))?.clone().map(drop)
         }
     }
@@ -325,7 +336,9 @@ impl CursorWriter {
                     });
                     return Ok(());
                 }
-                Err(OutboxError::Offline) if !self.moves.is_closed() => sleep(WRITE_INTERVAL).await,
+                Err(OutboxError::Offline(_)) if !self.moves.is_closed() => {
+                    sleep(WRITE_INTERVAL).await
+                }
                 Err(error) => return Err(error),
             }
         }

@@ -24,6 +24,7 @@ mod trimming;
 
 pub(crate) use self::{
     field::start,
+    operate::CursorError,
     source::{OutboxBatch, OutboxItem, OutboxSource, Outboxes},
 };
 pub use self::{

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{OutboxError, OutboxItem, OutboxSource, cursor::execute, skipped};
 use crate::groups::{
-    GroupCaller, MemberState,
+    Access, GroupCaller, MemberState, OfflineCause,
     replica::outbox::{
         Offset,
         command::{OutboxAddress, OutboxOperation, OutboxResponse},
@@ -46,8 +46,8 @@ pub enum CursorChange {
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CursorError {
-    #[error("the group is offline; nothing was changed")]
-    Offline,
+    #[error("nothing was changed: {0}")]
+    Offline(OfflineCause),
     #[error("there is no such subscriber")]
     UnknownName,
     #[error("no item that is kept has this offset; `mosaik tap --after 0-0` lists them")]
@@ -63,7 +63,9 @@ pub(super) async fn cursors<S: OutboxItem>(
     change: Option<(String, CursorChange)>,
 ) -> Result<Vec<CursorReport>, CursorError> {
     if let Some((name, change)) = change {
-        wait_until_current(&core).await.ok_or(CursorError::Offline)?;
+        if wait_until_current(&core).await.is_none() {
+            return Err(CursorError::Offline(core.cause(Access::StrongRead)));
+        }
         let outbox = source.current().await;
         let done = source.cursor(&outbox, &name).ok_or(CursorError::UnknownName)?;
 

@@ -171,7 +171,7 @@ impl SkippedGuard {
         let remove = OutboxOperation::Remove { name: self.mark.to_string() };
         match execute(&self.core, &self.address, remove).await {
             // As with a cursor that was not written, the next subscription gets the item again.
-            Ok(_) | Err(OutboxError::Offline) => Ok(()),
+            Ok(_) | Err(OutboxError::Offline(_)) => Ok(()),
             Err(error) => Err(error),
         }
     }

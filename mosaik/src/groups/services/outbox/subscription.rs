@@ -34,7 +34,7 @@ use super::{
 use crate::{
     functions::ErrorText,
     groups::{
-        GroupCaller, StateMachineMessage,
+        Access, GroupCaller, OfflineCause, StateMachineMessage,
         replica::outbox::{
             ClaimStatus, MAX_NAME_BYTES, Offset,
             command::{OutboxAddress, OutboxOperation, OutboxResponse},
@@ -96,8 +96,8 @@ pub enum OutboxError {
     #[error("the item {0} is not done after 65,536 later ones; call `done` on every item")]
     NotDone(Offset),
     /// The group has not responded in time. A subscription waits instead.
-    #[error("the group did not respond in time")]
-    Offline,
+    #[error("{0}")]
+    Offline(OfflineCause),
     /// The group's version lacks the outbox, or its items do not fit this program's type.
     #[error("the outbox cannot be read: {0}")]
     Unreadable(String),
@@ -230,7 +230,7 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
     pub async fn end(&self) -> Result<Offset, OutboxError> {
         let read = self.read(OutboxRead { after: None, holder: None });
         let read = timeout(self.reads.core.config().consensus().query_timeout, read).await;
-        Ok(read.or(Err(OutboxError::Offline))??.after)
+        Ok(read.map_err(|_| self.read_timeout())??.after)
     }
 
     /// Removes a name and its cursor. A subscription that still runs takes it again, as a new one.
@@ -242,7 +242,7 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
         self.execute(OutboxOperation::Remove { name: name.clone() }).await?;
 
         let list = timeout(self.core().limit(), self.skipped_by(&name)).await;
-        let offsets = list.or(Err(OutboxError::Offline))??.offsets;
+        let offsets = list.map_err(|_| self.read_timeout())??.offsets;
         skipped::forget(self.core(), &self.address, &name, offsets).await
     }
 
@@ -314,6 +314,11 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
         execute(&self.reads.core, &self.address, operation).await
     }
 
+    /// Returns the error of a read that has got no response in time.
+    pub(crate) fn read_timeout(&self) -> OutboxError {
+        OutboxError::Offline(self.core().cause(Access::StrongRead))
+    }
+
     /// Repeats an operation while the group is offline, or has not switched to a format with the outbox.
     pub(super) async fn execute_until_applied(
         &self,
@@ -321,7 +326,7 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
     ) -> Result<OutboxResponse, OutboxError> {
         loop {
             match self.execute(operation.clone()).await {
-                Err(OutboxError::Offline) => sleep(WRITE_INTERVAL).await,
+                Err(OutboxError::Offline(_)) => sleep(WRITE_INTERVAL).await,
                 response => return response,
             }
         }
@@ -348,7 +353,7 @@ impl<T: StateMachineMessage> OutboxHandle<T> {
             );
             Some((next, goes_on.then_some(reader)))
         });
-        Subscription { items: items.fuse().boxed(), cursor, limit: self.reads.core.limit() }
+        Subscription { items: items.fuse().boxed(), cursor, core: self.reads.core.clone() }
     }
 }
 
@@ -453,7 +458,7 @@ impl NamedSubscriber {
             raise the outbox's `keep`, or name the subscriber in `until_done`", config.title.name);
         self.cursor.skip_to(until, work)?;
         // The loss matters more than a failed write, which the next poll reports.
-        let _ = self.cursor.marks.flush(core.limit()).await;
+        let _ = self.cursor.marks.flush(core).await;
         Ok(())
     }
 }
@@ -596,7 +601,7 @@ impl<T: StateMachineMessage> OutboxReader<T> {
 pub struct Subscription<T> {
     items: BoxStream<'static, Result<Delivery<T>, OutboxError>>,
     cursor: Option<Arc<CursorMarks>>,
-    limit: Duration,
+    core: Arc<GroupCaller>,
 }
 
 impl<T> Subscription<T> {
@@ -606,7 +611,7 @@ impl<T> Subscription<T> {
     /// [`OutboxError::Displaced`], or [`OutboxError::Offline`] after `forward_timeout`.
     pub fn flush(&self) -> impl Future<Output = Result<(), OutboxError>> + Send + 'static + use<T> {
         let flushed =
-            OptionFuture::from(self.cursor.as_ref().map(|cursor| cursor.flush(self.limit)));
+            OptionFuture::from(self.cursor.as_ref().map(|cursor| cursor.flush(self.core.clone())));
         async move { flushed.await.unwrap_or(Ok(())) }
     }
 }

@@ -243,7 +243,7 @@ async fn entries(
         return Some(TailResponse::Diverged);
     }
 
-    let seen = *seen.borrow();
+    let seen = seen.borrow().clone();
     let timing = Some(PageTiming { held: received_at.elapsed(), staleness: staleness(core) });
     Some(match node.applied_page(from.index, PAGE_BYTES).await {
         Some(page) => TailResponse::Entries { page, leader: seen.leader?, term: seen.term, timing },

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use crate::groups::StorageError;
+use crate::groups::{Access, GroupCaller, OfflineCause, StorageError};
 
 /// An error from making or restoring a backup. Except after [`Interrupted`](Self::Interrupted), the
 /// group's state is unchanged.
@@ -10,8 +10,8 @@ use crate::groups::StorageError;
 #[non_exhaustive]
 pub enum BackupError {
     /// No leader confirmed this member within `query_timeout`. Wait until the group is online.
-    #[error("the group has no leader that answers; wait until it is online")]
-    Offline,
+    #[error("{0}")]
+    Offline(OfflineCause),
     /// The group has ended on this node, or was never joined.
     #[error("the group has ended on this node; if it has failed, `failure()` and the log say why")]
     GroupTerminated,
@@ -77,4 +77,10 @@ pub enum BackupError {
     /// logged. The backup may still take effect, as a whole; restoring it again is safe.
     #[error("the group has not confirmed the restore; see the log, and try again")]
     Interrupted,
+}
+
+impl BackupError {
+    pub(crate) fn offline(core: &GroupCaller) -> Self {
+        Self::Offline(core.cause(Access::StrongRead))
+    }
 }

@@ -154,7 +154,7 @@ impl Writer {
         let mut results = self.journal.lock();
         match counted {
             Ok(_) => results.increments += 1,
-            Err(Error::Offline(()) | Error::Conflict(())) => results.possible_increments -= 1,
+            Err(Error::Offline(..) | Error::Conflict(())) => results.possible_increments -= 1,
             Err(_) => {}
         }
         counted.is_ok()

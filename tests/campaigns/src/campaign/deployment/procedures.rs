@@ -6,6 +6,9 @@ use anyhow::{Context, Result, ensure};
 use mosaik::{
     GroupId, PeerId,
     groups::{Consistency, GroupKey, KeptResponses},
+    inspect::FailureKind,
+    inspect::InspectError,
+    inspect::InspectRefusal,
     network::{NetworkBuilder, RotatedKeys},
     testing::Faults,
     tickets::PolicyDocument,
@@ -139,7 +142,9 @@ impl DeploymentRun {
             let (leader, group) = self.leader().await?;
             match self.inspector.restore(leader, group, &self.key.get(), &backup[..], drop).await {
                 // An interrupted attempt has taken effect, or else the checks find the loss.
-                Err(error) if error.to_string().contains("has a state already") => Ok(()),
+                Err(InspectError::Refused(InspectRefusal::Failed(_, FailureKind::NotNew))) => {
+                    Ok(())
+                }
                 restored => Ok(restored.map(drop)?),
             }
         })

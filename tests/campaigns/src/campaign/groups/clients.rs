@@ -191,7 +191,7 @@ impl<M: JournalMachine> Client<M> {
                 self.shared.oracle().premature += 1;
                 Reply::Refused
             }
-            CommandError::Offline(_) => Reply::Refused,
+            CommandError::Offline(..) => Reply::Refused,
             CommandError::Timeout(_) | CommandError::GroupTerminated => Reply::Unknown,
             CommandError::Lagging { .. } => Reply::Committed,
             other => {

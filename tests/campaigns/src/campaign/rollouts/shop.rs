@@ -259,7 +259,7 @@ macro_rules! link {
                         Err(Panicked { index, .. }) => {
                             OrderResult::Panicked { index: index.into() }
                         }
-                        Err(Offline(_) | Lagging { .. } | GroupTerminated) => OrderResult::Unknown,
+                        Err(Offline(..) | Lagging { .. } | GroupTerminated) => OrderResult::Unknown,
                         Err(error) => OrderResult::Failed(error.to_string()),
                     }
                 })

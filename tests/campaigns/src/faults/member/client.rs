@@ -87,7 +87,7 @@ impl WorkloadClient {
         };
         match state {
             Ok(state) => OperationResult::Found(state),
-            Err(QueryError::Offline(())) => OperationResult::Refused,
+            Err(QueryError::Offline(..)) => OperationResult::Refused,
             Err(error) => self.unexpected(error),
         }
     }
@@ -108,7 +108,7 @@ impl WorkloadClient {
                 Ok(state) => return OperationResult::Found(*state),
                 Err(
                     CommandError::Timeout(_)
-                    | CommandError::Offline(_)
+                    | CommandError::Offline(..)
                     | CommandError::Lagging { .. },
                 ) => remote.execute_once(key, command.clone()).await,
                 Err(error) => return self.unexpected(error),
@@ -122,7 +122,7 @@ impl WorkloadClient {
             response = match response {
                 Ok(state) => return OperationResult::Found(state),
                 Err(CommandError::Timeout(pending)) => pending.retry().await.map(|it| it[0]),
-                Err(CommandError::Offline(_)) => return OperationResult::Refused,
+                Err(CommandError::Offline(..)) => return OperationResult::Refused,
                 Err(CommandError::Lagging { .. }) => return OperationResult::Committed,
                 // Also `Lost`: no run is long enough for a client session to expire.
                 Err(error) => return self.unexpected(error),
@@ -146,7 +146,7 @@ impl WorkloadClient {
     fn map_result<T>(&self, result: Result<Option<i64>, collections::Error<T>>) -> OperationResult {
         match result {
             Ok(value) => OperationResult::Found(ObjectState::of_entry(value)),
-            Err(collections::Error::Offline(_)) => OperationResult::Refused,
+            Err(collections::Error::Offline(..)) => OperationResult::Refused,
             Err(collections::Error::Timeout(_) | collections::Error::Lagging(_)) => {
                 OperationResult::Unknown
             }

@@ -93,7 +93,7 @@ impl ServiceWorkload {
             let offset = loop {
                 match self.client.items().once(item).push(item).await {
                     Err(
-                        Error::Offline(_) | Error::Timeout(_) | Error::Lost(_) | Error::Lagging(_),
+                        Error::Offline(..) | Error::Timeout(_) | Error::Lost(_) | Error::Lagging(_),
                     ) => {}
                     outcome => break outcome?,
                 }
@@ -140,7 +140,7 @@ impl ServiceWorkload {
     pub async fn finish(&self) -> Result<()> {
         let end = loop {
             match self.member.items().end().await {
-                Err(OutboxError::Offline) => {}
+                Err(OutboxError::Offline(_)) => {}
                 end => break end?,
             }
         };

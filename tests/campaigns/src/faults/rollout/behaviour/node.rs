@@ -253,7 +253,7 @@ async fn order<L: GroupLink<Machine = Shop>>(
                 report(ShopEvent::Panicked { key, kind, index: index.0 });
                 return Some(index.0);
             }
-            Err(CommandError::Offline(_)) => {
+            Err(CommandError::Offline(..)) => {
                 sleep(RETRY_PAUSE).await;
                 shop.order(key, kind).await
             }
