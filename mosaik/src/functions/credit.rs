@@ -11,7 +11,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::{
     schema,
-    transport::{Capability, Exchange, MessageSender, RequestError, decode_message},
+    transport::{Exchange, MessageSender, RequestError, decode_message},
 };
 
 /// The response streams of a calling node that get a full-size buffer. Each further one gets a smaller
@@ -105,6 +105,7 @@ impl CreditGranter {
 }
 
 /// The handler's side.
+#[derive(Debug, Default)]
 pub(super) struct StreamCredit {
     sent: StreamPosition,
     granted: StreamPosition,
@@ -113,12 +114,9 @@ pub(super) struct StreamCredit {
 impl StreamCredit {
     /// Waits for the first grant.
     pub(super) async fn begin(exchange: &mut Exchange) -> Result<Self, RequestError> {
-        let mut credit =
-            Self { sent: StreamPosition::default(), granted: StreamPosition::UNLIMITED };
-        if exchange.link().supports(Capability::StreamCredit) {
-            exchange.flush().await?;
-            credit.receive(exchange).await?;
-        }
+        let mut credit = Self::default();
+        exchange.flush().await?;
+        credit.receive(exchange).await?;
         Ok(credit)
     }
 

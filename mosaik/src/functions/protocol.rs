@@ -35,8 +35,8 @@ pub(super) const NO_TYPES: u64 = 0;
 pub(super) struct CallHeader {
     /// The first bytes of the function's id: enough to tell those apart that a node serves.
     pub(super) function: u64,
-    /// The first bytes of the fingerprint of request, response and error together. For a handler with
-    /// `Capability::CallTypes` those of their layout id, or the [`digest`] of its own types.
+    /// The first bytes of the fingerprint of request, response and error together. Or else
+    /// those of their layout id, or the [`digest`] of its own types.
     pub(super) types: u64,
     /// The caller's remaining timeout, in milliseconds.
     pub(super) wait_ms: u64,
@@ -133,8 +133,7 @@ pub(super) enum CallResponseKind {
     Failed = 1,
     /// Nothing follows here: the items come over the bulk lane, one message each.
     Streamed = 2,
-    /// The function was not called, since its types differ. [`HandlerTypes`] follow. Only for a caller with
-    /// `Capability::CallTypes`; any other gets the refusal `SchemaMismatch`.
+    /// The function was not called, since its types differ. [`HandlerTypes`] follow.
     OtherTypes = 3,
 }
 

@@ -33,7 +33,7 @@ use crate::{
     lifecycle::{Shutdown, WorkGuard},
     system::spans::{self, SpanIds},
     trace::{self, TraceContext},
-    transport::{Capability, CloseReason, Exchange, ReceiveLimits, RequestError, decode_message},
+    transport::{CloseReason, Exchange, ReceiveLimits, RequestError, decode_message},
     util::{sync::Mutex, weak_list::WeakList},
 };
 
@@ -211,7 +211,7 @@ impl FunctionRegistry {
             }
 
             let (types, digest) = service.encoded_types();
-            if unusable == Some(*digest) || !exchange.link().supports(Capability::CallTypes) {
+            if unusable == Some(*digest) {
                 return refuse(exchange, CloseReason::SchemaMismatch);
             }
 

@@ -36,7 +36,7 @@ pub(crate) fn decoders() -> Vec<Decoder> {
         RowFilter { field: Some(1), key: Some(cell.clone()), is_key_a_position: false, limit: 10 };
 
     let requests = [
-        InspectRequest::Describe(SchemaChoice::Of(id)),
+        InspectRequest::DescribeExtended(SchemaChoice::Of(id)),
         InspectRequest::Tap { stream: id, is_sample: true },
         InspectRequest::Read { group: id, proof, filter, follows: true },
         InspectRequest::Change { group: id, proof, change: GroupChange::Evict(peer) },
@@ -138,7 +138,6 @@ pub(crate) fn decoders() -> Vec<Decoder> {
     let cells = vec![(0, cell.clone())];
     let responses = [
         InspectResponse::Refused(InspectRefusal::failed("no")),
-        InspectResponse::Report(report.clone().into()),
         InspectResponse::Types(DeclaredTypes::of(&report, id)),
         InspectResponse::ExtendedReport(report.into(), extension.into()),
         InspectResponse::Working(Some((1, 2))),

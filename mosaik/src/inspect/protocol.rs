@@ -57,7 +57,8 @@ pub(super) static FILLER: [u8; 64 * 1024] = [0; 64 * 1024];
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum InspectRequest {
     Ping,
-    Describe(SchemaChoice),
+    /// Not sent. It holds the place of those after it.
+    Retired,
     Tap {
         stream: StreamId,
         is_sample: bool,
@@ -77,7 +78,7 @@ pub(super) enum InspectRequest {
     Download(Duration),
     /// Announces filler, which follows on the bulk lane.
     Upload,
-    /// Like `Describe`, with the [`ReportExtension`].
+    /// Requests the node's report, with the [`ReportExtension`].
     DescribeExtended(SchemaChoice),
     Operate {
         group: GroupId,
@@ -145,7 +146,8 @@ pub(super) enum InspectResponse {
     Done,
     /// The date, in milliseconds since 1970.
     Pong(i64),
-    Report(Box<NodeReport>),
+    /// Not sent. It holds the place of those after it.
+    Retired,
     /// Begins a tap; without a schema the items are opaque.
     Tapped(Option<Box<Schema>>),
     Datums {
@@ -175,7 +177,7 @@ pub(super) enum InspectResponse {
     /// It comes every few seconds, also without items.
     OutboxItems(OutboxBatch<Bytes>),
     /// The cursors, and then the skipped items of each.
-    Cursors(Vec<CursorReport>, #[serde(deserialize_with = "schema::or_default")] Vec<Vec<Offset>>),
+    Cursors(Vec<CursorReport>, Vec<Vec<Offset>>),
     Scrubbed(ScrubReport),
     /// A part of a state, as JSON.
     State(String),
@@ -185,11 +187,8 @@ impl InspectRequest {
     /// Returns the size of the largest response to it, in bytes.
     pub(super) fn response_limit(&self) -> usize {
         match self {
-            Self::Describe(SchemaChoice::None) | Self::DescribeExtended(SchemaChoice::None) => {
-                STATUS_BYTES
-            }
-            Self::Describe(_)
-            | Self::DescribeExtended(_)
+            Self::DescribeExtended(SchemaChoice::None) => STATUS_BYTES,
+            Self::DescribeExtended(_)
             | Self::Types(_)
             | Self::CallTypes { .. }
             | Self::Tap { .. }
@@ -198,7 +197,9 @@ impl InspectRequest {
             | Self::ReadState { .. }
             | Self::Read { .. } => RESPONSE_BYTES,
             Self::Operate { .. } => 2 * CHUNK_BYTES,
-            Self::Ping | Self::Change { .. } | Self::Download(_) | Self::Upload => 2 * FILLER.len(),
+            Self::Ping | Self::Retired | Self::Change { .. } | Self::Download(_) | Self::Upload => {
+                2 * FILLER.len()
+            }
         }
     }
 

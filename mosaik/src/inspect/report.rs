@@ -43,8 +43,7 @@ pub struct NodeReport {
     pub callers: Vec<CallerReport>,
     /// The groups and collections that it takes part in.
     pub members: Vec<MemberReport>,
-    /// Its health; `None` from a node of a release that does not report it. Such a node also serves
-    /// no backup, restore, recovery or write.
+    /// Its health. A report that an [`Inspector`](super::Inspector) returns always has it.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub health: Option<NodeHealthReport>,
     /// The label `name` of the members of its groups that it has seen stop or die.

@@ -66,7 +66,7 @@ pub(super) struct Subscribe {
     pub(super) group: Option<UniqueId>,
     /// The layout id of the consumer's type, which says that it reads [`ProducerMessage::Layout`].
     pub(super) layout: Option<UniqueId>,
-    /// True if the consumer reads [`ProducerMessage::Probe`] and the kinds after it.
+    /// Always true. A producer of the previous release sends [`ProducerMessage::Probe`] and the kinds after it only then.
     pub(super) reads_requests: bool,
 }
 

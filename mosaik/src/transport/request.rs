@@ -155,7 +155,7 @@ impl Exchange {
         link: Link,
         (send, recv): (SendStream, RecvStream),
     ) -> Self {
-        // Older nodes also use `Ask`, and expect all of it on the control lane.
+        // Discovery keeps all of an exchange on the control lane.
         let short_bytes = if kind == StreamKind::Discovery { usize::MAX } else { SHORT_BYTES };
         let reader = MessageReader::new(recv, 0);
         let unsent = BytesMut::new();

@@ -177,6 +177,8 @@ pub(super) struct Subscribe {
     /// 0: what is retained, 2: what is sent next.
     pub(super) from: u8,
     pub(super) group: Option<UniqueId>,
+    pub(super) layout: Option<UniqueId>,
+    pub(super) reads_requests: bool,
 }
 
 /// A subscription request from the attacked node to a lying producer.

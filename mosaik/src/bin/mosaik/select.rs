@@ -255,7 +255,6 @@ pub fn operated_member(
             fits,
             report.is_online,
             !report.is_observer,
-            report.health.is_some(),
             is_confirmed,
             leads,
             report.committed,
@@ -273,14 +272,7 @@ pub fn operated_member(
     if let Some(cause) = report.failure() {
         bail!("{name} has failed on {}: {cause}", observer.title(&member.peer));
     }
-    ensure!(report.health.is_some(), too_old(observer, &member.peer));
     Ok(member.peer)
-}
-
-/// Returns the error for a member that does not know a request.
-pub fn too_old(observer: &Observer, peer: &PeerId) -> String {
-    let peer = observer.title(peer);
-    format!("{peer} runs a release of mosaik that is too old for this command; upgrade it first")
 }
 
 /// Reads JSON. Any other word is text, which also fits a number or a `bool`.

@@ -1,6 +1,6 @@
 //! Entries that have expired, and are still stored.
 //!
-//! One command expires all that are due, as older members do. Removing many would
+//! One command expires all that are due. Removing many would
 //! delay the writes behind it, so it hides them from reads, commands and snapshots, and removes only
 //! a batch. The leader sends further commands until the rest are gone.
 

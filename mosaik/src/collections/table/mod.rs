@@ -71,8 +71,8 @@ pub(super) fn micros(ttl: Duration) -> u64 {
 
 /// Builds the command that sets an entry to expire after `ttl`, from the encoded key and value.
 ///
-/// The command includes the value, because members on older releases would not know an opcode
-/// without it. They see an insertion. It is sent only as a transaction step that expects the
+/// The command includes the value, since the log has no opcode without it: it is
+/// an insertion. It is sent only as a transaction step that expects the
 /// response [`present_response`], so nothing but the entry's expiry changes.
 pub(super) fn renewal(key: &[u8], value: &[u8], ttl: Duration) -> BytesMut {
     let mut command = BytesMut::with_capacity(key.len() + value.len() + 24);

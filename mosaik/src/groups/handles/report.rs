@@ -56,25 +56,22 @@ pub struct MemberReport {
     pub lags: Vec<(PeerId, u64)>,
     /// True if this member cannot use its disk. Its log says why.
     pub has_storage_failed: bool,
-    /// Its health; `None` from a node of a release that does not report it.
+    /// Its health. A report that an [`Inspector`](crate::inspect::Inspector) returns always has it.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub health: Option<MemberHealthReport>,
-    /// The version in which its group works; `None` while it is in no group, and from a node of a
-    /// release that does not report it.
+    /// The version in which its group works; `None` while it is in no group.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub upgrade: Option<UpgradeStatus>,
     /// Its services; `None` if none is in use.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub services: Option<ServicesReport>,
-    /// Its build, and how its state compares with the group's; `None` if the group has failed on it,
-    /// and from a node of a release that does not report it.
+    /// Its build, and how its state compares with the group's; `None` if the group has failed on it.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub results: Option<ResultsReport>,
     /// On the leader: the clocks that are wrong, if any are.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub time: Option<TimeReport>,
-    /// The size of its state; `None` if the group has failed on it, and from a node of a release that
-    /// does not report it.
+    /// The size of its state; `None` if the group has failed on it.
     #[serde(default, with = "crate::schema::declaration::text_only")]
     pub state: Option<StateReport>,
     /// Its settings and its condition as values. The declaration has them as text.

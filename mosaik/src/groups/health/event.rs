@@ -146,7 +146,7 @@ pub enum GroupEvent {
         #[debug("{}", peer.fmt_short())]
         peer: PeerId,
         /// The first setting that differs: `"quorum"` (including the rule for rivals), `"storage"`,
-        /// `"validators"`, `"machine version"` or `"schema"`. For a node of an earlier release it
+        /// `"validators"`, `"machine version"` or `"schema"`. For a node of a distant release it
         /// is `"protocol version"`.
         field: &'static str,
         /// This member's value.

@@ -78,15 +78,10 @@ impl Inspector {
     /// # Errors
     /// See [`InspectError`].
     pub async fn declared_types(&self, peer: PeerId, id: UniqueId) -> Result<DeclaredTypes> {
-        let types = match self.request(peer.into(), InspectRequest::Types(id)).await {
-            Ok((InspectResponse::Types(types), _)) => Some(types),
-            Ok(_) => None,
-            Err(InspectError::Unsupported) => {
-                Some(DeclaredTypes::of(&self.describe_one(peer, id).await?, id))
-            }
-            Err(error) => return Err(error),
-        };
-        types.filter(DeclaredTypes::is_sound).ok_or_else(InspectError::malformed)
+        match self.request(peer.into(), InspectRequest::Types(id)).await? {
+            (InspectResponse::Types(types), _) if types.is_sound() => Ok(types),
+            _ => Err(InspectError::malformed()),
+        }
     }
 
     /// Returns the id that the node at an address claims. Any request to that id proves it.
@@ -128,20 +123,11 @@ impl Inspector {
     }
 
     async fn report(&self, peer: EndpointAddr, schemas: SchemaChoice) -> Result<NodeReport> {
-        let response =
-            match self.request(peer.clone(), InspectRequest::DescribeExtended(schemas)).await {
-                Err(InspectError::Unsupported) => {
-                    self.request(peer, InspectRequest::Describe(schemas)).await
-                }
-                response => response,
-            };
-
-        let (response, _) = response?;
-        let report = match response {
-            InspectResponse::ExtendedReport(report, extension) => extension.add_to(*report),
-            InspectResponse::Report(report) => *report,
-            _ => return Err(InspectError::malformed()),
+        let (response, _) = self.request(peer, InspectRequest::DescribeExtended(schemas)).await?;
+        let InspectResponse::ExtendedReport(report, extension) = response else {
+            return Err(InspectError::malformed());
         };
+        let report = extension.add_to(*report);
 
         let matches_request = schemas != SchemaChoice::None
             || report.types().all(|declared| declared.schema.is_none());

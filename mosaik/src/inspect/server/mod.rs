@@ -195,9 +195,7 @@ impl InspectServer {
             _ if !self.parts.is_open && operator != self.local() => {
                 return Err(InspectRefusal::Disabled);
             }
-            InspectRequest::Describe(schemas) => {
-                InspectResponse::Report(self.report(schemas).into())
-            }
+            InspectRequest::Retired => return Err(InspectRefusal::NotFound),
             InspectRequest::DescribeExtended(schemas) => {
                 let report = self.report(schemas);
                 let extension = ReportExtension::of(&report);

@@ -36,8 +36,6 @@ pub(super) struct AdmittedConsumer {
     pub(super) outlet: Option<Arc<SubscriberOutlet>>,
     /// True if the consumer joined on probation.
     pub(super) suspect: bool,
-    /// True if the consumer itself counts the items that it holds of an ended producer, and never reads.
-    pub(super) counts_losses: bool,
 }
 
 impl AdmittedConsumer {

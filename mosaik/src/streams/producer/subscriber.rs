@@ -15,7 +15,7 @@ use super::{
     permit::{Attach, AttachResponse, ConsumerPermit, Join, PermitRefusal, SubscriberRequest},
     ring::{RingPosition, SubscriberProgress},
     stall::Stall,
-    supervisor::{Intervention, SubscriberRole, SubscriberSupervisor, UNREAD_TIMEOUT},
+    supervisor::{Intervention, SubscriberSupervisor, UNREAD_TIMEOUT},
 };
 use crate::{
     discovery::PeerInfo,
@@ -123,10 +123,7 @@ impl Subscriber {
         request: Subscribe,
     ) {
         let slot = request.slot;
-        let role = SubscriberRole {
-            is_member: request.group.is_some(),
-            reads_requests: request.reads_requests,
-        };
+        let is_member = request.group.is_some();
 
         let (reply, response) = oneshot::channel();
         let run = self.link.peer_start();
@@ -143,7 +140,7 @@ impl Subscriber {
 
         match self.attach(&core, &mut permit, slot).await {
             Ok(outlet) => {
-                let end = self.run(&core, &mut permit, &outlet, role).await;
+                let end = self.run(&core, &mut permit, &outlet, is_member).await;
                 permit.cause = end.cause();
                 self.end(&core, permit, &outlet, end).await;
             }
@@ -217,14 +214,14 @@ impl Subscriber {
         core: &ProducerState,
         permit: &mut ConsumerPermit,
         outlet: &SubscriberOutlet,
-        role: SubscriberRole,
+        is_member: bool,
     ) -> End {
         let Self { link, writer, reader } = self;
         let receiving = receive_acknowledgements(reader, core, outlet, u64::MAX);
         tokio::pin!(receiving);
         let end = tokio::select! {
             end = &mut receiving => return end,
-            end = transmit(writer, link, core, permit, outlet, role) => end,
+            end = transmit(writer, link, core, permit, outlet, is_member) => end,
         };
 
         if matches!(end, End::Left) {
@@ -285,17 +282,17 @@ async fn transmit(
     core: &ProducerState,
     permit: &mut ConsumerPermit,
     outlet: &SubscriberOutlet,
-    role: SubscriberRole,
+    is_member: bool,
 ) -> End {
-    if role.is_member && role.reads_requests {
+    if is_member {
         core.change_group(outlet.cursor(), |group| group.allow_recalls(outlet.cursor()));
         if let Err(end) = send(writer, &ProducerMessage::ReportIdle).await {
             return end;
         }
     }
 
-    let mut supervisor = SubscriberSupervisor::new(core, outlet, link, role);
-    let waits = core.config.on_lag == OnLag::Block || role.is_member;
+    let mut supervisor = SubscriberSupervisor::new(core, outlet, link, is_member);
+    let waits = core.config.on_lag == OnLag::Block || is_member;
     tokio::select! {
         driven = outlet.drive(core) => return driven.map_or_else(End::from, |()| End::Complete),
         end = intervene(&mut supervisor, writer), if waits => return end,

@@ -27,13 +27,6 @@ const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
 /// The time after which it is logged that senders wait for a consumer without progress.
 const LOG_BLOCKED_AFTER: Duration = Duration::from_secs(30);
 
-/// The part of a consumer's request that decides how it is supervised.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct SubscriberRole {
-    pub(super) is_member: bool,
-    pub(super) reads_requests: bool,
-}
-
 /// An action for the subscriber's task.
 pub(super) enum Intervention {
     Send(ProducerMessage),
@@ -45,7 +38,7 @@ pub(super) struct SubscriberSupervisor<'a> {
     core: &'a ProducerState,
     outlet: &'a SubscriberOutlet,
     link: &'a Link,
-    role: SubscriberRole,
+    is_member: bool,
     /// Runs while other consumers are affected.
     harmful: Stall,
     /// Runs while senders wait.
@@ -60,7 +53,7 @@ impl<'a> SubscriberSupervisor<'a> {
         core: &'a ProducerState,
         outlet: &'a SubscriberOutlet,
         link: &'a Link,
-        role: SubscriberRole,
+        is_member: bool,
     ) -> Self {
         let now = Instant::now();
         let timeout = core.config.stall_timeout;
@@ -68,7 +61,7 @@ impl<'a> SubscriberSupervisor<'a> {
             core,
             outlet,
             link,
-            role,
+            is_member,
             harmful: Stall::new(timeout, now),
             blocking: Stall::new(LOG_BLOCKED_AFTER, now),
             unread: Stall::new(UNREAD_TIMEOUT.max(timeout), now),
@@ -80,7 +73,7 @@ impl<'a> SubscriberSupervisor<'a> {
     pub(super) async fn next(&mut self) -> Intervention {
         loop {
             let mut due = self.harmful.next_check();
-            if self.role.is_member {
+            if self.is_member {
                 due = due.min(after(MEMBER_INTERVAL));
             }
             let blocked = async {
@@ -148,7 +141,7 @@ impl<'a> SubscriberSupervisor<'a> {
             }
             return None;
         }
-        if !self.role.reads_requests || !impact.starves_others {
+        if !impact.starves_others {
             return None;
         }
 

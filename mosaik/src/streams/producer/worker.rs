@@ -235,7 +235,6 @@ impl Worker {
             end: Some(end),
             outlet: None,
             suspect: false,
-            counts_losses: request.reads_requests,
         };
 
         self.members.insert(number, Box::new(member));
@@ -387,9 +386,8 @@ impl Worker {
             .as_ref()
             .is_some_and(|outlet| outlet.consumer().reading == ReadingState::HoldsAll);
         let cause = match cause {
-            LossCause::ConsumerLeft | LossCause::TooSlow
-                if is_handed_over && member.counts_losses =>
-            {
+            // The consumer itself counts the items that it holds of an ended producer, and never reads.
+            LossCause::ConsumerLeft | LossCause::TooSlow if is_handed_over => {
                 return self.core.remove_without_loss(cursor);
             }
             LossCause::ConsumerLeft if member.group.is_some() => LossCause::NoMember,

@@ -55,7 +55,7 @@ impl Raw {
             from,
             group,
             layout: None,
-            reads_requests: false,
+            reads_requests: true,
         };
         writer.send(&request).await.unwrap();
         let answer = soon(reader.next()).await.unwrap().unwrap();
@@ -86,11 +86,30 @@ impl Raw {
         self.ended().await
     }
 
+    /// Runs `work`, and shows the producer meanwhile that this node is alive.
+    async fn during<T>(&mut self, work: impl Future<Output = T>) -> T {
+        tokio::select! {
+            output = work => output,
+            reason = self.answer_probes() => panic!("{reason:?}"),
+        }
+    }
+
     async fn ended(mut self) -> CloseReason {
+        self.answer_probes().await
+    }
+
+    async fn answer_probes(&mut self) -> CloseReason {
         loop {
             match self.reader.next().await.unwrap() {
                 Some(ProducerMessage::Ended { code }) => return CloseReason::from_code(code),
-                Some(ProducerMessage::Closing) => {}
+                Some(ProducerMessage::Probe) => {
+                    self.writer.send(&ConsumerMessage::Alive).await.unwrap();
+                }
+                Some(
+                    ProducerMessage::Closing
+                    | ProducerMessage::ReportIdle
+                    | ProducerMessage::Recall(_),
+                ) => {}
                 other => panic!("{other:?}"),
             }
         }
@@ -136,7 +155,7 @@ async fn holds_the_producer_once(group: impl Fn(u64) -> Option<UniqueId>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn stalled_member_that_cannot_return_items_is_cut_for_another() {
+async fn stalled_member_that_returns_no_items_is_cut_for_another() {
     for (drops_producer, limit) in [(false, 35), (true, 700)] {
         let n = nodes(3).await;
         let producer = n[0].streams().produce::<u64>();
@@ -150,8 +169,7 @@ async fn stalled_member_that_cannot_return_items_is_cut_for_another() {
         sleep(Duration::from_secs(25)).await;
         assert!(finished.count() < 100);
         finished.assert_each_once(100, Duration::from_secs(limit)).await;
-        // This also checks that it was sent no request, since it has said that it reads none.
-        assert_eq!(soon(raw.ended()).await == CloseReason::TooSlow, !drops_producer);
+        assert_eq!(soon(raw.ended()).await, CloseReason::TooSlow);
     }
 }
 
@@ -171,19 +189,19 @@ async fn acknowledging_ends_a_members_probation() {
         true
     };
     let group = Some(UniqueId::from("a group"));
-    let raw = Raw::join(&n, id, 1, group).await;
-    assert!(!send().await, "it is waited for");
+    let mut raw = Raw::join(&n, id, 1, group).await;
+    assert!(!raw.during(send()).await, "it is waited for");
     assert_eq!(timeout(Duration::from_secs(40), raw.ended()).await.unwrap(), CloseReason::TooSlow);
     let mut raw = Raw::join(&n, id, 2, group).await;
-    assert!(send().await, "nobody waits for it");
+    assert!(raw.during(send()).await, "nobody waits for it");
     raw.writer.send(&ConsumerMessage::Taken(1)).await.unwrap();
     sleep(Duration::from_secs(1)).await;
-    assert!(!send().await, "it has taken something");
+    assert!(!raw.during(send()).await, "it has taken something");
     // The peer is forgotten as well, whatever it comes as.
     drop(raw);
     until(|| producer.consumers().count() == 1).await;
-    let _raw = Raw::join(&n, id, 3, Some(UniqueId::from("another one"))).await;
-    assert!(!send().await);
+    let mut raw = Raw::join(&n, id, 3, Some(UniqueId::from("another one"))).await;
+    assert!(!raw.during(send()).await);
 }
 
 #[tokio::test(start_paused = true)]

@@ -198,6 +198,8 @@ pub(super) async fn subscribe(
         from: 0,
         // Each stream has such that are alone, and such that are the only one of a group.
         group: (slot / 2 % 2 == 1).then(UniqueId::random),
+        layout: None,
+        reads_requests: true,
     };
     write_message(&mut send, &subscribe).await?;
     let _: Answer = timeout_at(aim.until, read_message(&mut recv)).await??;

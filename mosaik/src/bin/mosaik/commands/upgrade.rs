@@ -20,7 +20,6 @@ pub async fn run(
     let name = &group.title;
     let mut member = select::operated_member(observer, survey, group, None)?;
     let Some(upgrade) = &group.upgrade else {
-        ensure!(!group.is_online, select::too_old(observer, &member));
         bail!("{name} accepts no commands; see `mosaik doctor`");
     };
 

@@ -391,11 +391,6 @@ impl BondHandshake {
         ours: &Hello,
         theirs: &Hello,
     ) -> Result<Option<Mismatch>, CloseReason> {
-        if theirs.level.is_none() {
-            let ours = FeatureLevel::ANNOUNCED;
-            return Ok(Some(Mismatch::new(Mismatch::PROTOCOL, ours, "an earlier one")));
-        }
-
         let mut mismatch = ours.differs_from(theirs);
         let is_unexplained = mismatch.as_ref().is_some_and(|found| found.field == Mismatch::SCHEMA);
         let has_other_sets = theirs.sets != ours.sets;

@@ -213,10 +213,8 @@ pub(super) struct Claim {
     pub(super) group: GroupId,
     pub(super) proof: [u8; 32],
     /// The proof of a newer key, if the opener has two.
-    #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) newer_proof: Option<[u8; 32]>,
     /// `None` from an observer, and without a rotated key.
-    #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) rotation_proof: Option<RotationProof>,
 }
 
@@ -243,22 +241,15 @@ pub(super) struct Hello {
     pub(super) status: Vec<u8>,
     /// The sender's knowledge of the receiver's disk.
     pub(super) testimony: Option<Testimony>,
-    /// This and the further fields may be missing from the hello of a release that is refused.
-    #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) formats: Option<FormatClaim>,
     /// The `sets_digest` of its own format.
-    #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) sets: Option<UniqueId>,
     /// The sender's clock, in milliseconds since 1970.
-    #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) clock_ms: Option<u64>,
     /// The validators that the receiver may require or lack.
-    #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) dry_runs: Option<Vec<String>>,
-    #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) level: Option<FeatureLevel>,
     /// The fingerprint of the sender's current key, if this bond uses its previous one.
-    #[serde(deserialize_with = "crate::schema::or_default")]
     pub(super) newer_key: Option<UniqueId>,
 }
 

@@ -35,8 +35,9 @@ pub enum HoldReason {
     LostMembers,
     /// Its migration or `on_upgrade` has failed on a copy of a state in memory.
     MigrationFails,
-    /// Never reported, since such a member is refused.
-    EarlierRelease,
+    /// Never reported. It holds the place of the next variant in reports.
+    #[doc(hidden)]
+    Retired,
     /// It holds a [shard](crate::guide::shards), whose service has not ordered the switch.
     AwaitsOrder,
 }
@@ -55,7 +56,7 @@ impl HoldReason {
             Self::ByHand => "upgrades by hand",
             Self::LostMembers => "waits for the members that were lost",
             Self::MigrationFails => "has a migration that fails",
-            Self::EarlierRelease => "runs an earlier release",
+            Self::Retired => "holds the switch back",
             Self::AwaitsOrder => "waits for the switch of its whole service",
         }
     }

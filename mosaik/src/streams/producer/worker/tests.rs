@@ -46,7 +46,7 @@ async fn expiry_check_uses_the_renewed_ticket() {
         from: From::Retained,
         group: None,
         layout: None,
-        reads_requests: false,
+        reads_requests: true,
     };
     let info = PeerInfo::new(discovery.catalog().get(&peer).unwrap().clone(), None);
     let run = info.update_version().start();
