@@ -97,7 +97,7 @@ async fn decide(
 ) -> anyhow::Result<Version> {
     shared.when().online().await;
     // The first process to set the limit wins.
-    shared.limit().set(Limit { rate: args.limit, burst: args.burst }).await?;
+    shared.limit().write(Limit { rate: args.limit, burst: args.burst }).await?;
 
     let me = network.local().id();
     let gate = Gate::new(shared.clone(), shared.limit().await_value().await, me);

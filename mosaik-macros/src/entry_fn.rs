@@ -49,13 +49,19 @@ impl EntryFn {
 
     /// Reports signatures that no entry point may have.
     pub(crate) fn check(&self, attribute: &str, form: &str, errors: &mut Errors) {
+        self.check_callable(attribute, form, errors);
+        let generics = &self.sig.generics;
+        if !generics.params.is_empty() {
+            errors.at(generics, format!("the function of `#[{attribute}]` cannot be generic"));
+        }
+    }
+
+    /// Like [`Self::check`], for a function that may be generic.
+    pub(crate) fn check_callable(&self, attribute: &str, form: &str, errors: &mut Errors) {
         let sig = &self.sig;
         if sig.asyncness.is_none() {
             errors
                 .at(sig.fn_token, format!("`#[{attribute}]` needs an `async fn`: write `{form}`"));
-        }
-        if !sig.generics.params.is_empty() {
-            errors.at(&sig.generics, format!("the function of `#[{attribute}]` cannot be generic"));
         }
         if let Some(receiver) = sig.receiver() {
             errors.at(receiver, format!("the function of `#[{attribute}]` has no `self`"));

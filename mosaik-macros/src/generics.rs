@@ -1,8 +1,8 @@
-//! Parameters of types whose values travel.
+//! The generic parameters of declarations.
 
 use proc_macro2::TokenStream;
-use quote::quote;
-use syn::{Generics, Ident, parse_quote};
+use quote::{ToTokens, quote};
+use syn::{GenericParam, Generics, Ident, parse_quote};
 
 /// The parameters with all bounds that impls need: those that travel must be named and carried
 /// like the type itself.
@@ -51,4 +51,27 @@ pub(crate) fn identity_impl(
             const TYPE_ID: #private::UniqueId = #id;
         }
     }
+}
+
+/// The names of the type and const parameters.
+pub(crate) fn arguments(generics: &Generics) -> Vec<&Ident> {
+    let types = generics.type_params().map(|parameter| &parameter.ident);
+    types.chain(generics.const_params().map(|parameter| &parameter.ident)).collect()
+}
+
+/// The field by which a type without values uses its parameters, if it has any.
+pub(crate) fn phantom(generics: &Generics, private: &TokenStream) -> Option<TokenStream> {
+    if generics.params.is_empty() {
+        return None;
+    }
+
+    let used = generics.params.iter().filter_map(|parameter| match parameter {
+        GenericParam::Lifetime(lifetime) => {
+            let lifetime = &lifetime.lifetime;
+            Some(quote!(&#lifetime ()))
+        }
+        GenericParam::Type(ty) => Some(ty.ident.to_token_stream()),
+        GenericParam::Const(_) => None,
+    });
+    Some(quote!(#private::core::marker::PhantomData<fn() -> (#(#used,)*)>))
 }

@@ -7,13 +7,10 @@
 
 #![allow(special_module_name, reason = "the folder `main` is named after its macro")]
 
-mod channel;
 mod conditions;
 mod crate_path;
 mod data;
-mod declare;
 mod declare_collection;
-mod declare_function;
 mod entry_fn;
 mod errors;
 mod function;
@@ -56,12 +53,15 @@ use proc_macro::TokenStream;
 /// | `retain = 20` | items that a late consumer gets first |
 /// | `max_consumers = 8` | a producer refuses more |
 /// | `include_local = true` | a consumer also receives from its own node's producer |
+/// | `backoff = ConstantBuilder::default()` | the pauses between a consumer's attempts, from `streams::backoff` |
 /// | `online_when = \|c\| c.minimum_of(2)` | when `producer` and `consumer` are online |
 /// | `require = \|peer\| …` | what a peer must satisfy; repeatable, all must hold |
 /// | `require_ticket = validator` | what the tickets of a peer must pass; repeatable, all must be passed |
 /// | `zone = "billing"` | the trust zone that it is in: a name that `network.zones()` knows, or a `TrustZone` |
 /// | `producer(…)`, `consumer(…)` | `online_when` of that side, and the `require` and `require_ticket` that it must satisfy: `consumer(require_ticket = …)` restricts who receives |
-/// | `datum = Type` | on a unit struct: a second, separately named stream of an existing serde type |
+/// | `datum = Type` | on a unit struct: a second, separately named stream of an existing serde type. A generic struct holds a `PhantomData` |
+/// | `id = PRICES` | with `datum`, in place of the intent: any expression that converts into a `StreamId` |
+/// | `only = "consumer"` | with `datum`: only that side, or only the `"producer"`, can be opened by this name |
 /// | `constructors = false` | no functions `producer`, `consumer`, …: for types with their own |
 /// | `serde = false` | adds no derives: for hand-written impls |
 /// | `crate = ::path` | where a renamed mosaik is found; `extern crate renamed as mosaik;` at the crate's root says it for all attributes |
@@ -70,9 +70,7 @@ use proc_macro::TokenStream;
 /// `datum`, get a builder from `Streams::producer_for` or `consumer_for`.
 ///
 /// Generates `impl Datum`, the constructors `producer`, `consumer`, `online_producer` and
-/// `online_consumer`, `impl StreamProducer` and `impl StreamConsumer`,
-/// `INTENT`, and `STREAM_ID` for types without
-/// parameters.
+/// `online_consumer`, `INTENT`, and `STREAM_ID` for types without parameters. With `id`, it has neither constant.
 #[proc_macro_attribute]
 pub fn stream(attribute: TokenStream, item: TokenStream) -> TokenStream {
     stream::stream(attribute.into(), item.into()).into()
@@ -216,12 +214,14 @@ pub fn data(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// `impl Stream<Item = T>` yields is sent item by item: `tail::caller(&network).stream(10).await?`.
 ///
 /// Without a body, as `async fn shout(text: String) -> String;`, it is a declaration for callers, which
-/// `shout::serve_with(&network, |text, context| …)` serves elsewhere.
+/// `shout::serve_with(&network, |text, context| …)` serves elsewhere. A generic function is named with its
+/// types, as in `fetch::<u64>::caller`. Give each instance an `id` of its own.
 ///
 /// | Option | Meaning |
 /// |---|---|
 /// | `"text.shout"` | the function's *intent*, by whose hash callers find it; else `"<package>::<function>"` |
-/// | `timeout = "5s"` | how long a call takes at most; else 30 s |
+/// | `id = SHOUT` | in place of the intent: any expression that converts into a `FunctionId` |
+/// | `timeout = "5s"` | how long a call takes at most, also as a `Duration`; else 30 s |
 /// | `concurrency = 32` | a handler refuses more calls at once, and their callers try another |
 /// | `idempotent = true` | a call whose response was lost may be retried at another handler |
 /// | `require = \|peer\| …` | what callers and handlers must satisfy; repeatable |
@@ -229,6 +229,8 @@ pub fn data(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `caller(…)`, `handler(…)` | a `require` or `require_ticket` that only this side must satisfy |
 /// | `zone = "billing"` | the trust zone that it is in: a name that `network.zones()` knows, or a `TrustZone` |
 /// | `prefer = Preference::Spread` | which handler is called if there are several; else the nearest; repeatable |
+/// | `online_when = \|c\| c.minimum_of(2)` | when a caller is online; else with one handler |
+/// | `only = "caller"` | only that side, or only the `"handler"`, can be opened by this name |
 /// | `errors = "text"` | the function's error travels as text: for `anyhow::Error` and the like |
 /// | `crate = ::path` | where a renamed mosaik is found |
 #[proc_macro_attribute]
@@ -317,18 +319,6 @@ pub fn network_test(attribute: TokenStream, item: TokenStream) -> TokenStream {
 #[proc_macro]
 pub fn __id(tokens: TokenStream) -> TokenStream {
     ids::id(tokens.into()).into()
-}
-
-#[doc(hidden)]
-#[proc_macro]
-pub fn __declare_stream(tokens: TokenStream) -> TokenStream {
-    declare::stream(tokens.into()).into()
-}
-
-#[doc(hidden)]
-#[proc_macro]
-pub fn __declare_function(tokens: TokenStream) -> TokenStream {
-    declare_function::function(tokens.into()).into()
 }
 
 #[doc(hidden)]

@@ -8,7 +8,7 @@ use syn::{
     token,
 };
 
-use crate::errors::Errors;
+use crate::{errors::Errors, values};
 
 /// The options that one attribute accepts.
 pub(crate) struct Spec {
@@ -165,6 +165,30 @@ impl Options {
         })
     }
 
+    /// Returns the value of `id`, which takes the place of the intent.
+    pub(crate) fn id(&self, errors: &mut Errors) -> Option<Expr> {
+        let id = self.expr("id")?;
+        if self.intent.is_some() {
+            errors.at(id, "`id` takes the place of the intent: remove one of them");
+        }
+        Some(id.clone())
+    }
+
+    /// Returns the side that `only` names.
+    pub(crate) fn only(
+        &self,
+        sides: [&'static str; 2],
+        errors: &mut Errors,
+    ) -> Option<&'static str> {
+        let [first, second] = sides;
+        let text = values::text(self.expr("only")?, &format!("only = \"{first}\""), errors)?;
+        let side = sides.into_iter().find(|side| text.value() == *side);
+        if side.is_none() {
+            errors.at(text, format!("`only` is `\"{first}\"` or `\"{second}\"`"));
+        }
+        side
+    }
+
     /// The key itself, to point at.
     pub(crate) fn key(&self, name: &str) -> Option<&Ident> {
         self.entries.iter().map(|(key, _)| key).find(|key| *key == name)
@@ -214,11 +238,9 @@ impl Options {
             }
             _ if first && spec.intent && input.fork().parse::<Expr>().is_ok() => {
                 let expr = input.parse::<Expr>()?;
-                errors.at(
-                    expr,
-                    "an intent is a string literal; for a const id leave it out and open the \
-                     stream by `with_stream_id`",
-                );
+                let has_id = spec.keys.iter().any(|key| key.name == "id");
+                let advice = if has_id { "; give any other id as `id = …`" } else { "" };
+                errors.at(expr, format!("an intent is a string literal{advice}"));
                 Ok(())
             }
             _ => Err(input.error("expected an option, written `name = value`")),

@@ -18,12 +18,13 @@ use figures::{Figures, Goal, Unit};
 use jiff::Timestamp;
 use mosaik::{
     Network, UniqueId,
-    discovery::{Catalog, Config, ConfigBuilder, made_up_entries},
+    discovery::{Catalog, Config, ConfigBuilder},
     futures::future::join_all,
     iroh::{
         Endpoint, EndpointAddr, RelayMode,
         endpoint::{Connection, presets},
     },
+    private::made_up_entries,
 };
 use rustix::time::{ClockId, clock_gettime};
 use tempfile::TempDir;

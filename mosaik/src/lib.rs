@@ -107,12 +107,12 @@ use {clap_complete as _, mimalloc as _};
 // Programs write `use mosaik::*` beside other globs, so a new name here can make one of theirs
 // ambiguous. That is why `Producer`, `Consumer` and `Map` are only in their modules.
 pub use api::*;
-pub use groups::Group;
+pub use groups::handles::group::Group;
 pub use id::{Digest, GroupId, NetworkId, PeerId, StreamId, Tag, UniqueId};
 pub use lifecycle::{Ended, Wait};
 #[cfg(feature = "main")]
 pub use mosaik_macros::main;
 #[cfg(feature = "macros")]
 pub use mosaik_macros::{data, function, group_state, network_test, pipeline, replicated, stream};
-pub use network::Network;
+pub use network::handle::Network;
 pub use schema::Datum;

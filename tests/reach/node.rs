@@ -13,10 +13,10 @@ use std::{
 
 use anyhow::Context;
 use mosaik::{
-    Network,
+    Group, Network,
     discovery::NodeTicket,
     futures::StreamExt,
-    groups::{ConsensusConfig, Group, GroupKey, Quorum},
+    groups::{ConsensusConfig, GroupKey, Quorum},
     streams::{Consumer, Producer},
 };
 use mosaik_tests::{Counter, Process, execute_with_retry, scaled, secs};

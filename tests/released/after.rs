@@ -1,9 +1,9 @@
 //! The declarations of `before.rs`, after the upgrade steps.
 
 use mosaik::{
-    Network,
+    Group, Network,
     collections::{CollectionConfig, Topic},
-    groups::{Group, GroupKey, Keep, OnRivals, Outbox, Quorum},
+    groups::{GroupKey, Keep, OnRivals, Outbox, Quorum},
     tickets::{DryRun, Hs256, Jwt, SharedKey, Snp, TrustZone},
 };
 use simulated_tee::{

@@ -1,12 +1,7 @@
 //! One declaration for each row of the changelog's table of upgrade steps, as written for the last release.
 //! `after.rs` differs from it by those steps.
 
-use mosaik::{
-    Network,
-    collections::{CollectionConfig, Topic},
-    groups::{Group, GroupKey, Outbox},
-    tickets::{Hs256, Jwt, SharedKey, Snp, TrustZone},
-};
+use mosaik::{Group, Network, collections::{CollectionConfig, Topic}, groups::{GroupKey, Outbox}, tickets::{Hs256, Jwt, SharedKey, Snp, TrustZone}};
 use simulated_tee::{
     SimulatedMachine,
     snp::{self, Guest},

@@ -9,10 +9,9 @@ use std::{
 };
 
 use mosaik::{
-    Bytes, UniqueId,
+    Bytes, Group, UniqueId,
     groups::{
-        ApplyContext, CommandError, Group, LeadershipPreference, StateMachine, decode_state,
-        encode_state,
+        ApplyContext, CommandError, LeadershipPreference, StateMachine, decode_state, encode_state,
     },
     primitives::encoding::{DecodeError, EncodeError},
 };

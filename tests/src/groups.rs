@@ -3,9 +3,9 @@
 use std::fmt::Debug;
 
 use mosaik::{
-    Network, PeerId,
+    Group, Network, PeerId,
     futures::{FutureExt, future::select_all},
-    groups::{ConsensusConfig, Group, GroupBuilder, GroupEvent, GroupKey, Quorum},
+    groups::{ConsensusConfig, GroupBuilder, GroupEvent, GroupKey, Quorum},
 };
 use tokio::sync::broadcast::{self, error::RecvError};
 

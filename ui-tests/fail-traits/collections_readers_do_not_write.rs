@@ -1,6 +1,4 @@
-use mosaik::collections::{
-    CellReader, MapReader, OnceReader, PriorityQueueReader, SetReader, VecReader,
-};
+use mosaik::collections::{Cell, Map, Once, PriorityQueue, Set, Vec};
 
 #[mosaik::replicated("ui.readers")]
 pub struct World {
@@ -8,12 +6,12 @@ pub struct World {
 }
 
 fn write(
-    map: MapReader<u8, u8>,
-    set: SetReader<u8>,
-    vec: VecReader<u8>,
-    cell: CellReader<u8>,
-    once: OnceReader<u8>,
-    queue: PriorityQueueReader<u8, u8, u8>,
+    map: Map<u8, u8, false>,
+    set: Set<u8, false>,
+    vec: Vec<u8, false>,
+    cell: Cell<u8, false>,
+    once: Once<u8, false>,
+    queue: PriorityQueue<u8, u8, u8, { u64::MAX }, false>,
     world: WorldReader,
 ) {
     drop(map.remove(&1));

@@ -3,9 +3,6 @@ pub struct A {
     pub b: u8,
 }
 
-#[mosaik::stream("b", datum = u64)]
-pub struct B<T>(T);
-
 #[mosaik::stream("c", datum = u64)]
 pub enum C {}
 

@@ -1,12 +1,12 @@
 //! Writes a declaration out: a type without values, and how its collection is opened.
 
 use proc_macro2::{Span, TokenStream};
-use quote::{format_ident, quote};
-use syn::{Generics, Ident, parse_quote};
+use quote::{ToTokens, format_ident, quote};
+use syn::Ident;
 
 use super::parse::{CollectionId, Declaration, Side};
 use crate::{
-    declare::marker,
+    generics::phantom,
     lockable::{lockable, type_name},
 };
 
@@ -14,20 +14,26 @@ pub(super) fn expand(declaration: &Declaration) -> TokenStream {
     let Declaration { krate, attrs, vis, name, generics, .. } = declaration;
     let reader = side(declaration, Side::Reader);
     let writer = side(declaration, Side::Writer);
-    let marker = marker(krate, attrs, vis, name, generics);
     let lockable = lockable_impl(declaration);
     let client = client(declaration);
-    quote!(#marker #reader #writer #client #lockable)
-}
+    let field = phantom(generics, &krate.private()).map(|phantom| quote!((#phantom)));
+    let (impl_generics, type_generics, bounds) = generics.split_for_impl();
 
-/// The type may be a parameter with another bound. `for<'_>` defers the check to the impl's use.
-fn bounded(declaration: &Declaration) -> Generics {
-    let Declaration { krate, collection, .. } = declaration;
-    let private = krate.private();
-    let mut generics = declaration.generics.clone();
-    let bound = parse_quote!(for<'__lazy> #collection: #private::collections::Collection);
-    generics.make_where_clause().predicates.push(bound);
-    generics
+    quote! {
+        #(#attrs)*
+        #[allow(non_camel_case_types, missing_debug_implementations, missing_copy_implementations)]
+        #vis struct #name #generics #field;
+
+        #[automatically_derived]
+        #[allow(dead_code, private_interfaces)]
+        impl #impl_generics #name #type_generics #bounds {
+            #reader
+            #writer
+        }
+
+        #client
+        #lockable
+    }
 }
 
 /// A client can write, so a declaration that lets other crates only read has none.
@@ -36,12 +42,11 @@ fn client(declaration: &Declaration) -> Option<TokenStream> {
         return None;
     }
 
-    let Declaration { krate, name, collection, .. } = declaration;
+    let Declaration { krate, name, generics, collection, .. } = declaration;
     let private = krate.private();
     let network = Ident::new("network", Span::mixed_site());
     let id = id(declaration);
     let config = config(declaration);
-    let generics = bounded(declaration);
     let (impl_generics, type_generics, bounds) = generics.split_for_impl();
 
     Some(quote! {
@@ -59,7 +64,7 @@ fn client(declaration: &Declaration) -> Option<TokenStream> {
 }
 
 fn lockable_impl(declaration: &Declaration) -> TokenStream {
-    let Declaration { krate, name, collection, .. } = declaration;
+    let Declaration { krate, name, generics, collection, .. } = declaration;
     let private = krate.private();
     let id = id(declaration);
     let text = match &declaration.id {
@@ -67,82 +72,49 @@ fn lockable_impl(declaration: &Declaration) -> TokenStream {
         CollectionId::Expr(_) | CollectionId::Unknown => type_name(name),
     };
 
-    let generics = bounded(declaration);
     let config = versioned_config(declaration);
     let declaration =
         quote!(#private::lock::LockDeclaration::collection::<#collection>(#text, #id, &#config));
-    lockable(krate, name, &generics, &declaration)
+    lockable(krate, name, generics, &declaration)
 }
 
-/// Generates one side: a public trait impl, or two crate-private functions.
+/// Generates the two functions of a side. Other crates get only those of the declared one.
 fn side(declaration: &Declaration, side: Side) -> TokenStream {
-    let Declaration { krate, name, generics, collection, .. } = declaration;
+    let Declaration { krate, collection, .. } = declaration;
     let private = krate.private();
     let network = Ident::new("network", Span::mixed_site());
 
-    let (low, high) = match side {
-        Side::Reader => ("reader", "Reader"),
-        Side::Writer => ("writer", "Writer"),
+    let (name, handle, purpose) = match side {
+        Side::Reader => ("reader", quote!(Reader), "reading"),
+        Side::Writer => ("writer", quote!(Writer), "reading and writing"),
     };
-    let open = format_ident!("{low}");
-    let online = format_ident!("online_{low}");
-    let with_config = format_ident!("{low}_with_config");
-    let handle = format_ident!("{high}");
-    let declared = format_ident!("Collection{high}");
+    let open = format_ident!("{name}");
+    let online = format_ident!("online_{name}");
+    let declared = format_ident!("declared_{name}");
+    let opened = quote!(<#collection as #private::collections::Collection>::#handle);
 
     let id = id(declaration);
     let config = config(declaration);
-    let (impl_generics, type_generics, bounds) = generics.split_for_impl();
-    let opened = quote!(<#collection as #private::collections::CollectionFromDef>::#handle);
+    let is_public = declaration.side.is_none_or(|only| only == side);
+    let vis = if is_public { declaration.vis.to_token_stream() } else { quote!(pub(crate)) };
+    let doc = format!("Opens the collection for {purpose}.");
 
-    let public = declaration.side.is_none_or(|only| only == side);
-    let vis = if public { quote!() } else { quote!(pub(crate)) };
-    let doc = match side {
-        Side::Reader => "Opens the collection for reading.",
-        Side::Writer => "Opens the collection for reading and writing.",
-    };
-    let functions = quote! {
+    quote! {
         #[doc = #doc]
+        #[must_use]
         #vis fn #open(#network: &#private::Network) -> #opened {
-            <#collection as #private::collections::CollectionFromDef>::#with_config(
-                #network,
-                #id,
-                #config,
-            )
+            #private::collections::#declared::<#collection>(#network, #id, #config)
         }
 
-        /// Opens the struct, and waits until it is online.
+        #[doc = #doc]
+        /// Waits until it is online, and for ever if it has ended, since it would read as empty.
         #vis fn #online(
             #network: &#private::Network,
         ) -> impl #private::core::future::Future<Output = #opened>
         + #private::core::marker::Send
         + #private::core::marker::Sync
         + 'static {
-            #private::collections::online(
-                <#collection as #private::collections::CollectionFromDef>::#with_config(
-                    #network,
-                    #id,
-                    #config,
-                ),
-            )
-        }
-    };
-
-    if public {
-        quote! {
-            #[automatically_derived]
-            impl #impl_generics #private::collections::#declared for #name #type_generics #bounds {
-                type #handle = #opened;
-                #functions
-            }
-        }
-    } else {
-        quote! {
-            #[automatically_derived]
-            #[allow(dead_code)]
-            impl #impl_generics #name #type_generics #bounds {
-                #functions
-            }
+            #private::collections::online(Self::#open(#network))
         }
     }
 }

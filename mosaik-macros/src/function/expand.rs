@@ -2,10 +2,15 @@
 
 use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens, format_ident, quote};
-use syn::{Generics, Ident};
+use syn::Ident;
 
 use super::model::{Model, Returns};
-use crate::{lockable::lockable, type_checks::TypeChecks, values};
+use crate::{
+    generics::{arguments, phantom},
+    lockable::{lockable, type_name},
+    type_checks::TypeChecks,
+    values,
+};
 
 pub(super) fn expand(model: &Model) -> TokenStream {
     let function = &model.function;
@@ -24,20 +29,27 @@ pub(super) fn expand(model: &Model) -> TokenStream {
         quote!(#(#attrs)* #[allow(clippy::unused_async)] #vis #sig #body)
     });
 
-    let intent = model.intent.text_tokens(&model.krate);
-    let id = model.intent.id_tokens(&model.krate);
     let mut checks = TypeChecks::new(name, &model.krate);
     let types = Types::of(model, &mut checks);
-    let serve = serve(model, &types);
-    let serve_with = serve_with(model, &types);
-    let callers = callers(model, &types);
-    let traits = traits(model, &types);
+    let consts = consts(model);
+    let has_handler = model.only != Some("caller");
+    let has_caller = model.only != Some("handler");
+    let serve = has_handler.then(|| serve(model, &types));
+    let serve_with = has_handler.then(|| serve_with(model, &types));
+    let callers = has_caller.then(|| callers(model, &types));
+    let stage = has_caller.then(|| stage_impl(model, &types));
 
     let Types { request, response, error, .. } = &types;
-    let declaration = quote! {
-        #private::lock::LockDeclaration::function::<#request, #response, #error>(Self::INTENT, Self::ID)
-    };
-    let lockable = lockable(&model.krate, name, &Generics::default(), &declaration);
+    let id = id(model);
+    let title = if model.id.is_some() { type_name(name) } else { id.clone() };
+    let declaration = quote!(#private::lock::LockDeclaration::function::<#request, #response, #error>(#title, #id));
+    let generics = &sig.generics;
+    let lockable = lockable(&model.krate, name, generics, &declaration);
+
+    let (impl_generics, type_generics, bounds) = generics.split_for_impl();
+    let variant = phantom(generics, &private).map(|phantom| {
+        quote!(#[doc(hidden)] __Parameters(#private::core::convert::Infallible, #phantom))
+    });
     let doc = format!("Serves and calls the function `{name}`.");
 
     quote! {
@@ -47,16 +59,12 @@ pub(super) fn expand(model: &Model) -> TokenStream {
 
         #[doc = #doc]
         #[allow(non_camel_case_types, missing_debug_implementations, missing_copy_implementations)]
-        #vis enum #name {}
+        #vis enum #name #generics #bounds { #variant }
 
         #[automatically_derived]
         #[allow(dead_code, deprecated, private_interfaces, clippy::all, clippy::pedantic)]
-        impl #name {
-            /// The name of this function.
-            #vis const INTENT: &'static #private::str = #intent;
-
-            /// The id of this function: the hash of its intent.
-            #vis const ID: #private::UniqueId = #id;
+        impl #impl_generics #name #type_generics #bounds {
+            #consts
 
             #serve
 
@@ -65,9 +73,36 @@ pub(super) fn expand(model: &Model) -> TokenStream {
             #callers
         }
 
-        #traits
+        #stage
 
         #lockable
+    }
+}
+
+/// An `id` need not be constant, so a function with one has none of these.
+fn consts(model: &Model) -> Option<TokenStream> {
+    if model.id.is_some() {
+        return None;
+    }
+
+    let private = model.krate.private();
+    let vis = &model.function.vis;
+    let intent = model.intent.text_tokens(&model.krate);
+    let id = model.intent.id_tokens(&model.krate);
+    Some(quote! {
+        /// The name of this function.
+        #vis const INTENT: &'static #private::str = #intent;
+
+        /// The id of this function: the hash of its intent.
+        #vis const ID: #private::UniqueId = #id;
+    })
+}
+
+/// The argument of `with_function_id`. An intent is passed as text, so that logs can name the function.
+fn id(model: &Model) -> TokenStream {
+    match &model.id {
+        Some(id) => quote!(#id),
+        None => quote!(Self::INTENT),
     }
 }
 
@@ -83,7 +118,12 @@ struct Types {
 impl Types {
     fn of(model: &Model, checks: &mut TypeChecks) -> Self {
         let private = model.krate.private();
-        let mut sent = |ty: &dyn ToTokens| checks.checked("sent", &ty);
+        // The constant of a check cannot name the function's parameters.
+        let is_generic = !model.function.sig.generics.params.is_empty();
+        let mut sent = |ty: &dyn ToTokens| match is_generic {
+            true => ty.to_token_stream(),
+            false => checks.checked("sent", &ty),
+        };
         let request = match &Vec::from_iter(model.arguments.iter().map(|ty| sent(ty)))[..] {
             [one] => quote!(#one),
             all => quote!((#(#all,)*)),
@@ -140,7 +180,9 @@ fn serve(model: &Model, types: &Types) -> Option<TokenStream> {
     };
 
     let given = model.has_context.then(|| quote!(#context));
-    let returned = quote!(#name(#(#parts,)* #given).await);
+    let (_, type_generics, _) = model.function.sig.generics.split_for_impl();
+    let turbofish = type_generics.as_turbofish();
+    let returned = quote!(#name #turbofish (#(#parts,)* #given).await);
     let outcome = match &model.returns {
         Returns::Value(_) | Returns::Stream { is_result: false, .. } => {
             quote!(#private::core::result::Result::Ok(#returned))
@@ -173,32 +215,16 @@ fn serve(model: &Model, types: &Types) -> Option<TokenStream> {
     })
 }
 
-/// The bounds of `F`, a closure that serves a function, and of its future `Fut`.
-pub(crate) fn serving(
-    private: &TokenStream,
-    request: &impl ToTokens,
-    returned: &impl ToTokens,
-    error: &impl ToTokens,
-) -> TokenStream {
-    quote! {
-        F: #private::core::ops::Fn(#request, #private::functions::CallContext) -> Fut
-            + #private::core::marker::Send
-            + #private::core::marker::Sync
-            + 'static,
-        Fut: #private::core::future::Future<
-                Output = #private::core::result::Result<#returned, #error>,
-            > + #private::core::marker::Send
-            + 'static,
-    }
-}
-
 fn serve_with(model: &Model, types: &Types) -> TokenStream {
     let private = model.krate.private();
     let vis = &model.function.vis;
     let Types { request, response, error, item } = types;
     let handler = types.end(&private, "Handler");
     let require = &model.of_callers.predicates;
-    let tickets = tickets(model);
+    let id = id(model);
+    // Both builders name the validators of both sides, since the function's id derives from them.
+    let of_callers = &model.of_callers.validators;
+    let of_handlers = &model.of_handlers.validators;
     let concurrency = model.concurrency.iter();
     let zone = model.zone.iter();
 
@@ -212,7 +238,6 @@ fn serve_with(model: &Model, types: &Types) -> TokenStream {
             (Some(quote!(, S)), quote!(S), quote!(serve_stream), Some(bound))
         }
     };
-    let serves = serving(&private, request, &returned, error);
 
     quote! {
         /// Serves the function with a closure of the same form, until the handle is dropped.
@@ -224,29 +249,27 @@ fn serve_with(model: &Model, types: &Types) -> TokenStream {
             serve: F,
         ) -> #private::core::result::Result<#handler, #private::functions::BuilderError>
         where
-            #serves
+            F: #private::core::ops::Fn(#request, #private::functions::CallContext) -> Fut
+                + #private::core::marker::Send
+                + #private::core::marker::Sync
+                + 'static,
+            Fut: #private::core::future::Future<
+                    Output = #private::core::result::Result<#returned, #error>,
+                > + #private::core::marker::Send
+                + 'static,
             #bound
         {
             network
                 .functions()
                 .handler()
-                .with_function_id(Self::INTENT)
+                .with_function_id(#id)
                 #(.with_max_concurrent(#concurrency))*
                 #(.require(#require))*
-                #tickets
+                #(.require_ticket(#of_callers))*
+                #(.require_handler_ticket(#of_handlers))*
                 #(.zone(#zone))*
                 .#serve(serve)
         }
-    }
-}
-
-/// Both builders name the validators of both sides, since the function's id derives from them.
-fn tickets(model: &Model) -> TokenStream {
-    let of_callers = &model.of_callers.validators;
-    let of_handlers = &model.of_handlers.validators;
-    quote! {
-        #(.require_caller_ticket(#of_callers))*
-        #(.require_handler_ticket(#of_handlers))*
     }
 }
 
@@ -255,13 +278,14 @@ fn callers(model: &Model, types: &Types) -> TokenStream {
     let vis = &model.function.vis;
     let caller = types.end(&private, "Caller");
     let require = &model.of_handlers.predicates;
-    let tickets = tickets(model);
+    let id = id(model);
+    let of_callers = &model.of_callers.validators;
+    let of_handlers = &model.of_handlers.validators;
+    let online_when = model.online_when.iter();
+    let captured = arguments(&model.function.sig.generics);
     let prefer = &model.prefer;
     let zone = model.zone.iter();
-    let timeout = model.timeout.iter().map(|timeout| {
-        let millis = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
-        quote!(.with_call_timeout(#private::core::time::Duration::from_millis(#millis)))
-    });
+    let timeout = model.timeout.iter();
     let idempotent = model.idempotent.then(|| quote!(.idempotent()));
     let restricted = (!model.of_callers.predicates.is_empty()).then(|| quote!(.__restricted()));
 
@@ -272,13 +296,15 @@ fn callers(model: &Model, types: &Types) -> TokenStream {
             network
                 .functions()
                 .caller()
-                .with_function_id(Self::INTENT)
-                #(#timeout)*
+                .with_function_id(#id)
+                #(.with_call_timeout(#timeout))*
+                #(.online_when(#online_when))*
                 #idempotent
                 #restricted
                 #(.prefer(#prefer))*
                 #(.require(#require))*
-                #tickets
+                #(.require_caller_ticket(#of_callers))*
+                #(.require_ticket(#of_handlers))*
                 #(.zone(#zone))*
                 .build()
         }
@@ -290,72 +316,36 @@ fn callers(model: &Model, types: &Types) -> TokenStream {
         + #private::core::marker::Send
         + #private::core::marker::Sync
         + 'static
-        + use<> {
+        + use<#(#captured),*> {
             #private::functions::online(Self::caller(network))
         }
     }
 }
 
-/// By these the types of both ends have names.
-fn traits(model: &Model, types: &Types) -> TokenStream {
+/// Lets a pipeline name the function as a stage.
+fn stage_impl(model: &Model, types: &Types) -> TokenStream {
     let private = model.krate.private();
     let name = &model.function.sig.ident;
-    let Types { request, response, error, item } = types;
-    let handler = types.end(&private, "Handler");
+    let (impl_generics, type_generics, bounds) = model.function.sig.generics.split_for_impl();
     let caller = types.end(&private, "Caller");
-    let serves = serving(&private, request, response, error);
 
     let concurrency = model.concurrency.as_ref().and_then(values::literal).map(|calls| {
         quote! {
-            const __CONCURRENCY: #private::core::option::Option<#private::core::primitive::usize> =
+            const CONCURRENCY: #private::core::option::Option<#private::core::primitive::usize> =
                 #private::core::option::Option::Some(#calls);
         }
     });
 
-    let served = item.is_none().then(|| {
-        quote! {
-            #[automatically_derived]
-            #[allow(deprecated, private_interfaces)]
-            impl #private::functions::FunctionHandler for #name {
-                type Req = #request;
-                type Res = #response;
-                type Err = #error;
-                type Handler = #handler;
-
-                fn handler<F, Fut>(
-                    network: &#private::Network,
-                    serve: F,
-                ) -> #private::core::result::Result<#handler, #private::functions::BuilderError>
-                where
-                    #serves
-                {
-                    Self::serve_with(network, serve)
-                }
-            }
-        }
-    });
-
     quote! {
-        #served
-
         #[automatically_derived]
         #[allow(deprecated, private_interfaces)]
-        impl #private::functions::FunctionCaller for #name {
+        impl #impl_generics #private::pipelines::DeclaredFunction for #name #type_generics #bounds {
             type Caller = #caller;
 
             #concurrency
 
             fn caller(network: &#private::Network) -> #caller {
                 Self::caller(network)
-            }
-
-            fn online_caller(
-                network: &#private::Network,
-            ) -> impl #private::core::future::Future<Output = #caller>
-            + #private::core::marker::Send
-            + #private::core::marker::Sync
-            + 'static {
-                #private::functions::online(Self::caller(network))
             }
         }
     }

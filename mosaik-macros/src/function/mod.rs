@@ -6,8 +6,6 @@ mod parse;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use self::expand::serving;
-
 use proc_macro2::TokenStream;
 use quote::quote;
 

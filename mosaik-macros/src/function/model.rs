@@ -1,7 +1,5 @@
 //! The validated form of a function, as its callers see it.
 
-use std::time::Duration;
-
 use syn::{
     AngleBracketedGenericArguments, Expr, FnArg, GenericArgument, PathArguments, ReturnType, Type,
     TypeParamBound, parse_quote,
@@ -13,7 +11,12 @@ use crate::{crate_path::CratePath, entry_fn::EntryFn, errors::Errors, intent::In
 pub(super) struct Model {
     pub(super) krate: CratePath,
     pub(super) intent: Intent,
-    pub(super) timeout: Option<Duration>,
+    /// Takes the place of the intent.
+    pub(super) id: Option<Expr>,
+    /// The name of the one side that is declared.
+    pub(super) only: Option<&'static str>,
+    pub(super) online_when: Option<Expr>,
+    pub(super) timeout: Option<Expr>,
     pub(super) concurrency: Option<Expr>,
     pub(super) idempotent: bool,
     pub(super) of_callers: Requirements,
@@ -46,7 +49,10 @@ pub(super) enum Returns {
 pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
     let before = errors.count();
     let function = input.function;
-    function.check(ATTRIBUTE, FORM, errors);
+    function.check_callable(ATTRIBUTE, FORM, errors);
+    for lifetime in function.sig.generics.lifetimes() {
+        errors.at(lifetime, "what is sent to another node cannot borrow: take it by value");
+    }
 
     let name = &function.sig.ident;
     let intent = Intent::of(input.intent.as_ref(), "intent", name, errors);
@@ -85,6 +91,9 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
     Model {
         krate: input.krate,
         intent,
+        id: input.id,
+        only: input.only,
+        online_when: input.online_when,
         timeout: input.timeout,
         concurrency: input.concurrency,
         idempotent: input.idempotent,

@@ -1,9 +1,7 @@
 //! Reads `#[function(…)]` and its function.
 
-use std::time::Duration;
-
 use proc_macro2::TokenStream;
-use syn::{Expr, LitStr};
+use syn::{Expr, LitStr, parse_quote};
 
 use crate::{
     crate_path::CratePath,
@@ -22,6 +20,7 @@ const REQUIRE: &str = "require = |peer| peer.tags().contains(&TRUSTED)";
 const REQUIRE_TICKET: &str = "require_ticket = StaffOnly";
 const ZONE: &str = "zone = \"billing\"";
 const PREFER: &str = "prefer = Preference::Nearest";
+const ONLINE_WHEN: &str = "online_when = |c| c.minimum_of(2)";
 const ERRORS: &str = "errors = \"text\"";
 
 /// The options that may also be given for one side alone.
@@ -32,6 +31,7 @@ const SPEC: Spec = Spec {
     attribute: ATTRIBUTE,
     intent: true,
     keys: &[
+        Key::expr("id", "id = SHOUT"),
         Key::expr("timeout", TIMEOUT),
         Key::expr("concurrency", CONCURRENCY),
         Key::expr("idempotent", "idempotent = true"),
@@ -41,6 +41,8 @@ const SPEC: Spec = Spec {
         Key::group("handler", SIDE, "handler(require_ticket = StaffOnly)"),
         Key::expr("zone", ZONE),
         Key::exprs("prefer", PREFER),
+        Key::expr("online_when", ONLINE_WHEN),
+        Key::expr("only", "only = \"caller\""),
         Key::expr("errors", ERRORS),
         Key::CRATE,
     ],
@@ -49,7 +51,12 @@ const SPEC: Spec = Spec {
 pub(super) struct Input {
     pub(super) krate: CratePath,
     pub(super) intent: Option<LitStr>,
-    pub(super) timeout: Option<Duration>,
+    /// Takes the place of the intent.
+    pub(super) id: Option<Expr>,
+    /// The name of the one side that is declared.
+    pub(super) only: Option<&'static str>,
+    pub(super) online_when: Option<Expr>,
+    pub(super) timeout: Option<Expr>,
     pub(super) concurrency: Option<Expr>,
     pub(super) idempotent: bool,
     pub(super) of_callers: Requirements,
@@ -92,7 +99,11 @@ pub(super) fn parse(
     let options = Options::read(attribute, &SPEC, errors);
     let function = EntryFn::read(item, ATTRIBUTE, FORM, errors)?;
 
-    let timeout = options.expr("timeout").and_then(|expr| values::duration(expr, TIMEOUT, errors));
+    let krate = CratePath::new(options.crate_path());
+    let timeout = options.expr("timeout").and_then(|expr| timeout(expr, &krate, errors));
+    let online_when = options
+        .expr("online_when")
+        .and_then(|expr| values::callable(expr, "online_when", ONLINE_WHEN, errors).cloned());
     let concurrency = options
         .expr("concurrency")
         .and_then(|expr| values::count(expr, "concurrency", CONCURRENCY, errors).cloned());
@@ -107,8 +118,11 @@ pub(super) fn parse(
     let errors_as_text = options.expr("errors").is_some_and(|expr| errors_as_text(expr, errors));
 
     Some(Input {
-        krate: CratePath::new(options.crate_path()),
+        krate,
         intent: options.intent.clone(),
+        id: options.id(errors),
+        only: options.only(["caller", "handler"], errors),
+        online_when,
         timeout,
         concurrency,
         idempotent: idempotent.unwrap_or(false),
@@ -119,6 +133,18 @@ pub(super) fn parse(
         errors_as_text,
         function,
     })
+}
+
+/// Returns an expression of the type `Duration`.
+fn timeout(expr: &Expr, krate: &CratePath, errors: &mut Errors) -> Option<Expr> {
+    if values::literal(expr).is_none() {
+        return Some(expr.clone());
+    }
+
+    let private = krate.private();
+    let millis = values::duration(expr, TIMEOUT, errors)?.as_millis();
+    let millis = u64::try_from(millis).unwrap_or(u64::MAX);
+    Some(parse_quote!(#private::core::time::Duration::from_millis(#millis)))
 }
 
 fn preference(expr: &Expr, errors: &mut Errors) -> Option<Expr> {

@@ -3,12 +3,11 @@
 use proc_macro2::TokenStream;
 use quote::quote;
 
-use super::model::Model;
-use crate::{
+use super::{
     channel::{Channel, ChannelId},
-    generics::identity_impl,
-    intent::Intent,
+    model::Model,
 };
+use crate::{generics::identity_impl, intent::Intent};
 
 pub(super) fn expand(model: &Model) -> TokenStream {
     let item = match &model.derives {

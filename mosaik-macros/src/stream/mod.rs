@@ -1,5 +1,6 @@
 //! `#[stream]`: a type that is published and subscribed to under a name.
 
+mod channel;
 mod expand;
 mod model;
 mod parse;

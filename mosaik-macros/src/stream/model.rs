@@ -2,14 +2,11 @@
 
 use syn::{Data, Fields};
 
-use super::parse::{Datum, Input};
-use crate::{
+use super::{
     channel::{Channel, ChannelId},
-    errors::Errors,
-    intent::Intent,
-    serde_attrs::Derives,
-    type_item::TypeItem,
+    parse::{Datum, Input},
 };
+use crate::{errors::Errors, intent::Intent, serde_attrs::Derives, type_item::TypeItem};
 
 /// The code to generate above and below the item.
 pub(super) struct Model {
@@ -34,34 +31,36 @@ pub(super) fn model(input: Input, errors: &mut Errors) -> Model {
     let datum = input.datum.filter(|datum| is_bare(datum, &input.item, errors));
     let derives = datum.is_none().then(|| Derives::plan(item, input.serde, &input.krate, errors));
     let intent = Intent::of(input.intent.as_ref(), "intent", &name, errors);
+    let id = match (&datum, input.id) {
+        (None, _) => ChannelId::OfSelf(intent),
+        (Some(_), None) => ChannelId::Named(intent),
+        (Some(_), Some(expr)) => ChannelId::Expr(expr),
+    };
+    let only = input.only.filter(|_| datum.is_some());
 
     let channel = Channel {
         vis: item.vis.clone(),
         name,
         generics: item.generics.clone(),
-        carries_parameters: true,
-        id: if datum.is_some() { ChannelId::Named(intent) } else { ChannelId::OfSelf(intent) },
+        id,
         datum: datum.map(|datum| datum.ty),
-        producer: Some(input.producer),
-        consumer: Some(input.consumer),
+        producer: (only != Some("consumer")).then_some(input.producer),
+        consumer: (only != Some("producer")).then_some(input.consumer),
         constructors: input.constructors,
         krate: input.krate,
     };
     Model { item: input.item, derives, channel, sound }
 }
 
-/// A second name for a type is declared on a struct that holds nothing.
+/// A second name for a type is declared on a struct that holds nothing. A generic one must use its parameters.
 fn is_bare(datum: &Datum, item: &TypeItem, errors: &mut Errors) -> bool {
-    let unit =
-        matches!(&item.input.data, Data::Struct(data) if matches!(data.fields, Fields::Unit));
-    if unit && item.input.generics.params.is_empty() {
+    if let Data::Struct(data) = &item.input.data
+        && (matches!(data.fields, Fields::Unit) || !item.input.generics.params.is_empty())
+    {
         return true;
     }
 
     let name = &item.input.ident;
-    errors.at_span(
-        datum.key,
-        format!("`datum` goes on a unit struct without parameters: `struct {name};`"),
-    );
+    errors.at_span(datum.key, format!("`datum` goes on a unit struct: `struct {name};`"));
     false
 }

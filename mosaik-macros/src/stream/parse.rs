@@ -3,8 +3,8 @@
 use proc_macro2::{Span, TokenStream};
 use syn::{Expr, LitStr, Type};
 
+use super::channel::{ConsumerEnd, OnLag, ProducerEnd};
 use crate::{
-    channel::{ConsumerEnd, OnLag, ProducerEnd},
     crate_path::CratePath,
     errors::Errors,
     options::{Key, Options, Spec},
@@ -34,6 +34,7 @@ const SPEC: Spec = Spec {
         Key::expr("retain", "retain = 20"),
         Key::expr("max_consumers", "max_consumers = 8"),
         Key::expr("include_local", "include_local = true"),
+        Key::expr("backoff", "backoff = ConstantBuilder::default()"),
         Key::expr("online_when", ONLINE_WHEN),
         Key::exprs("require", REQUIRE),
         Key::exprs("require_ticket", REQUIRE_TICKET),
@@ -41,6 +42,8 @@ const SPEC: Spec = Spec {
         Key::group("producer", SIDE, "producer(online_when = |c| c.minimum_of(2))"),
         Key::group("consumer", SIDE, "consumer(require = |peer| peer.tags().contains(&TRUSTED))"),
         Key::ty("datum", "datum = Price"),
+        Key::expr("id", "id = PRICES"),
+        Key::expr("only", "only = \"consumer\""),
         Key::expr("constructors", "constructors = false"),
         Key::expr("serde", "serde = false"),
         Key::CRATE,
@@ -51,6 +54,9 @@ pub(super) struct Input {
     pub(super) krate: CratePath,
     pub(super) intent: Option<LitStr>,
     pub(super) datum: Option<Datum>,
+    pub(super) id: Option<Expr>,
+    /// The name of the one side that is declared.
+    pub(super) only: Option<&'static str>,
     pub(super) producer: ProducerEnd,
     pub(super) consumer: ConsumerEnd,
     pub(super) constructors: bool,
@@ -96,7 +102,6 @@ pub(super) fn parse(
     let producer = ProducerEnd {
         buffer,
         on_lag,
-        disconnect_lagging: None,
         retain,
         max_consumers,
         require,
@@ -111,8 +116,19 @@ pub(super) fn parse(
     let includes_local = includes_local
         .and_then(|expr| values::boolean(expr, "include_local", errors))
         .unwrap_or(false);
+    let backoff = options.expr("backoff").cloned();
     let consumer =
-        ConsumerEnd { includes_local, backoff: None, require, require_ticket, zone, online_when };
+        ConsumerEnd { includes_local, backoff, require, require_ticket, zone, online_when };
+
+    for key in ["id", "only"].into_iter().filter_map(|name| options.key(name)) {
+        if options.lacks("datum") {
+            errors.at(key, format!("`{key}` is for a second name of a type: add `datum = Type`"));
+        }
+    }
+    let only = options.only(["producer", "consumer"], errors);
+    if let Some(only) = only {
+        refuse_other_side(&options, only, errors);
+    }
 
     Some(Input {
         krate: CratePath::new(options.crate_path()),
@@ -121,12 +137,36 @@ pub(super) fn parse(
             ty: ty.clone(),
             key: options.key("datum").map_or_else(Span::call_site, proc_macro2::Ident::span),
         }),
+        id: options.id(errors),
+        only,
         producer,
         consumer,
         constructors: flag("constructors", errors),
         serde: flag("serde", errors),
         item,
     })
+}
+
+/// Reports the options that only the side which is not declared would apply.
+fn refuse_other_side(options: &Options, only: &str, errors: &mut Errors) {
+    let (other, names): (_, &[_]) = match only {
+        "producer" => ("consumer", &["include_local", "backoff"]),
+        _ => ("producer", &["buffer", "on_lag", "retain", "max_consumers"]),
+    };
+
+    let mut keys: Vec<_> = names.iter().map(|name| options.key(name)).collect();
+    if let Some(group) = options.group(other) {
+        keys.push(group.key("online_when"));
+    }
+    // The other side checks these.
+    if let Some(group) = options.group(only) {
+        keys.extend([group.key("require"), group.key("require_ticket")]);
+    }
+
+    for key in keys.into_iter().flatten() {
+        errors
+            .at(key, format!("the {other} applies this `{key}`, and only the {only} is declared"));
+    }
 }
 
 fn on_lag(expr: &Expr, errors: &mut Errors) -> Option<OnLag> {

@@ -7,10 +7,7 @@ use std::{
 };
 
 use mosaik::{
-    UniqueId,
-    futures::future::join_all,
-    groups::{ConsensusConfig, Group},
-    iroh::EndpointAddr,
+    Group, UniqueId, futures::future::join_all, groups::ConsensusConfig, iroh::EndpointAddr,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::time::timeout;

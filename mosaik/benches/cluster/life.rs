@@ -7,10 +7,9 @@ use std::{
 };
 
 use mosaik::{
-    Bytes, Network, UniqueId,
+    Bytes, Group, Network, UniqueId,
     groups::{
-        ApplyContext, ConsensusConfig, Group, GroupKey, Quorum, StateMachine, decode_state,
-        encode_state,
+        ApplyContext, ConsensusConfig, GroupKey, Quorum, StateMachine, decode_state, encode_state,
     },
     primitives::encoding::{DecodeError, EncodeError},
 };

@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use mosaik::groups::{Consistency, Group};
+use mosaik::{Group, groups::Consistency};
 
 use super::{Cluster, Counter, command};
 use crate::figures::{Figures, Goal, Unit, median, quantile_of};

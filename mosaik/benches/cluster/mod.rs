@@ -18,11 +18,11 @@ use std::{
 };
 
 use mosaik::{
-    Bytes, Network, UniqueId, discovery,
+    Bytes, Group, Network, UniqueId, discovery,
     futures::future::join_all,
     groups::{
-        ApplyContext, ConsensusConfig, Group, GroupKey, Quorum, StateMachine, Storage,
-        decode_state, encode_state,
+        ApplyContext, ConsensusConfig, GroupKey, Quorum, StateMachine, Storage, decode_state,
+        encode_state,
     },
     primitives::encoding::{DecodeError, EncodeError},
 };

@@ -34,24 +34,6 @@ macro_rules! tag {
     ($($text:tt)*) => { $crate::private::__id!($crate, tag, $($text)*) };
 }
 
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __declare_stream {
-    ($($declaration:tt)*) => { $crate::private::__declare_stream!($crate, $($declaration)*); };
-}
-
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __declare_function {
-    ($($declaration:tt)*) => { $crate::private::__declare_function!($crate, $($declaration)*); };
-}
-
-#[doc(hidden)]
-#[macro_export]
-macro_rules! __declare_collection {
-    ($($declaration:tt)*) => { $crate::private::__declare_collection!($crate, $($declaration)*); };
-}
-
 /// Declares a collection under a name: what it is, and how it is opened.
 ///
 /// ```text
@@ -68,21 +50,15 @@ macro_rules! __declare_collection {
 /// | `version: 1` | raised by one for each migration; 0 if not given |
 /// | `migrate: Map<u32, u64> => from_v0` | the previous type, and a function from its state to the next; repeatable, oldest first |
 ///
-/// `NAME` becomes a type without values that is a
-/// [`CollectionReader`](crate::collections::CollectionReader) and a
-/// [`CollectionWriter`](crate::collections::CollectionWriter): `reader`, `online_reader`, `writer` and
-/// `online_writer` open the collection. With a side in front of the name it is that one for
-/// everybody, and the other side's functions are for this crate alone.
+/// `NAME` becomes a type without values, whose `reader`, `online_reader`, `writer` and `online_writer`
+/// open the collection. With a side in front of the name, other crates can open only that side.
 /// Unless that side is `reader`, [`ConnectStruct`](crate::collections::ConnectStruct) adds `client`.
 ///
 /// `ID` is a string literal (hashed at compile time; 64 hexadecimal digits are the id itself) or an
-/// expression that is a [`StoreId`](crate::collections::StoreId).
+/// expression that is a [`UniqueId`](crate::UniqueId).
 ///
 /// ```
-/// use mosaik::{
-///     Network, collection,
-///     collections::{CollectionReader, CollectionWriter, Map},
-/// };
+/// use mosaik::{Network, collection, collections::Map};
 ///
 /// collection!(
 ///     /// The score of each player.

@@ -1,8 +1,5 @@
 //! The public modules that only re-export or document what the subsystems implement.
 
-#[cfg(feature = "macros")]
-#[doc(hidden)]
-pub mod declare;
 #[cfg(all(doc, not(doctest)))]
 pub mod guide;
 #[cfg(all(doctest, feature = "main"))]

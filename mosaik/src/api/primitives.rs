@@ -7,7 +7,7 @@ pub use crate::{
 
 /// The types that can be sent between nodes, and their wire schemas.
 pub mod datum {
-    pub use crate::schema::{Datum, Encoded, Fingerprint, Identity, Payload, Schema, schema_of};
+    pub use crate::schema::{Encoded, Fingerprint, Identity, Payload, Schema, schema_of};
 }
 
 /// Values to bytes and back: the format of the `postcard` crate, read within limits.

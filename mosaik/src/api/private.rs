@@ -5,23 +5,29 @@ pub use ::{core, serde, std};
 pub use core::primitive::{bool, str, u8, u32, u128};
 
 #[cfg(feature = "macros")]
-pub use mosaik_macros::{
-    __SerdeAttributes, __declare_collection, __declare_function, __declare_stream, __id,
-};
+pub use mosaik_macros::{__SerdeAttributes, __declare_collection, __id};
 
 #[cfg(feature = "cli")]
 pub use crate::runtime::command;
 #[cfg(feature = "main")]
 pub use crate::runtime::main;
 
-/// For `#[replicated]`.
+/// For `#[replicated]` and `collection!`.
 pub mod collections {
     pub use crate::collections::{
-        Abort, Cell, Collection, CollectionClient, CollectionConfig, CollectionEvents,
-        CollectionFromDef, CollectionReader, CollectionWriter, ConnectStruct, Error, Map,
-        MigratedFields, Once, Part, PriorityQueue, Replicated, ReplicatedStruct, Set, Snapshot,
-        StateOf, StoreRole, StructDeclaration, Transaction, TxCore, TxError, Vec, Version, When,
-        Writing, declared_client, field, is_strict, online,
+        Abort, Cell, CollectionClient, CollectionConfig, CollectionEvents, ConnectStruct, Error,
+        Map, Once, PriorityQueue, Set, Transaction, TxError, Vec, Version, When, Writing,
+        handles::{
+            collection::{
+                Field, Replicated, ReplicatedStruct, Snapshot, StructDeclaration, field, is_strict,
+            },
+            declared::{declared_client, declared_reader, declared_writer},
+            handle::{Handle, online},
+        },
+        store::{
+            MigratedFields, Part, StoreRole, TxCore,
+            collection::{Collection, StateOf},
+        },
     };
 }
 
@@ -51,7 +57,7 @@ pub mod checks {
     }
 
     /// For a field of a replicated struct.
-    pub const fn field<T: crate::collections::Collection>() -> bool {
+    pub const fn field<T: super::collections::Collection>() -> bool {
         true
     }
 }
@@ -61,29 +67,71 @@ pub mod functions {
     pub use futures::Stream;
 
     pub use crate::functions::{
-        CallContext, Caller, ErrorText, FunctionCaller, FunctionHandler, Handler, Outcome,
-        Streamed, caller::online, handler::BuilderError,
+        CallContext, Caller, ErrorText, Handler, Streamed, handler::BuilderError,
     };
 
-    /// The id of a function that is named by these types.
-    #[must_use]
-    pub fn id_of<T>() -> crate::UniqueId {
-        crate::UniqueId::hash(crate::schema::released_type_name::<T>().as_bytes())
+    /// The return type of a fallible function. Implemented for `Result`, so that aliases of it work too.
+    pub trait Outcome {
+        /// The response type.
+        type Response;
+        /// The function's error type.
+        type Error;
+
+        /// The result itself.
+        ///
+        /// # Errors
+        /// The function's own.
+        fn into_result(self) -> Result<Self::Response, Self::Error>;
+    }
+
+    impl<T, E> Outcome for Result<T, E> {
+        type Response = T;
+        type Error = E;
+
+        fn into_result(self) -> Self {
+            self
+        }
+    }
+
+    /// Returns the caller once it is online or has ended.
+    #[expect(clippy::manual_async_fn, reason = "that would not say that the future is `Sync`")]
+    pub fn online<Req: 'static, Res: 'static, E: 'static>(
+        caller: Caller<Req, Res, E>,
+    ) -> impl Future<Output = Caller<Req, Res, E>> + Send + Sync + 'static {
+        async move {
+            let _ = caller.when().online().or_ended().await;
+            caller
+        }
     }
 }
 
 /// For `#[pipeline]`.
 pub mod pipelines {
-    use crate::functions::{Caller, FunctionCaller};
-    pub use crate::pipelines::{End, EndOutput, Pipeline, Stage, StageOutput, hash_key};
+    use crate::functions::Caller;
+    pub use crate::pipelines::{End, EndOutput, Pipeline, Stage, StageOutput, builder::hash_key};
+
+    /// The type that `#[function]` declares.
+    #[diagnostic::on_unimplemented(
+        message = "`{Self}` is no `#[mosaik::function]` with a caller, so it cannot be a step of a pipeline"
+    )]
+    pub trait DeclaredFunction {
+        /// The type of its callers.
+        type Caller;
+
+        /// The declared `concurrency`, if it is a literal. Any other expression is for the handler's machine.
+        const CONCURRENCY: Option<usize> = None;
+
+        /// Returns a caller with the declared options.
+        fn caller(network: &crate::Network) -> Self::Caller;
+    }
 
     /// Returns a declared function as a stage.
     pub fn stage<F, Req, Res, E>(network: &crate::Network) -> Stage<Req, Res, E>
     where
-        F: FunctionCaller<Caller = Caller<Req, Res, E>>,
+        F: DeclaredFunction<Caller = Caller<Req, Res, E>>,
     {
         let stage = Stage::from(F::caller(network));
-        match F::__CONCURRENCY {
+        match F::CONCURRENCY {
             Some(items) => stage.with_concurrency(items),
             None => stage,
         }
@@ -105,13 +153,14 @@ pub use inventory;
 
 pub use crate::{
     Bytes, BytesMut, Digest, Network, StreamId, UniqueId, Wait,
+    discovery::samples::made_up_entries,
     runtime::testing::{self, lock},
     schema::{
         Datum, DecodeError, EncodeError, Identity, Schema, checked_schema_of, decode,
         encode_sent as encode, encode_sent_into as encode_into, mirror,
     },
     streams::{
-        self, Consumer, Producer, StreamConsumer, StreamProducer,
+        self, Consumer, Producer,
         declared::{DeclaredItemType, stream_options},
         producer::{BuilderError, OnLag},
     },

@@ -1,7 +1,7 @@
 //! Attested peers: tickets by which a confidential virtual machine proves which program it runs.
 //!
-//! [`Tee`] issues the ticket of a node. The validators `Tdx`, `Snp` and `Cca`, each in the module and behind
-//! the feature of its name, validate those of peers. The [guide](crate::guide::attested) says what that protects
+//! [`Tee`] issues the ticket of a node. The validators `Tdx`, `Snp` and `Cca`, each in [`tickets`](crate::tickets) and
+//! behind the feature of its name, validate those of peers. The [guide](crate::guide::attested) says what that protects
 //! against, and what it does not.
 
 pub use crate::{
@@ -9,10 +9,25 @@ pub use crate::{
     tickets::tee::*,
 };
 
-/// Intel Trust Domain Extensions: quotes as tickets.
+/// Intel Trust Domain Extensions: the settings of the validator [`Tdx`](crate::tickets::Tdx).
 #[cfg(feature = "tdx")]
 pub mod tdx {
-    #[doc(hidden)]
-    pub use crate::network::tdx::{NetworkTdxExt, NetworkTdxOps};
-    pub use crate::tickets::tee::tdx::*;
+    #[cfg(feature = "tdx-attest")]
+    pub use crate::tickets::tee::tdx::TdxAttest;
+    pub use crate::tickets::tee::tdx::{
+        Measurements, MeasurementsCriteria, PlatformSetting, TcbStatus,
+    };
+}
+
+/// AMD SEV-SNP: the settings of the validator [`Snp`](crate::tickets::Snp).
+#[cfg(feature = "snp")]
+pub mod snp {
+    pub use crate::tickets::tee::snp::SnpTcb;
+}
+
+/// ARM CCA: the settings of the validator [`Cca`](crate::tickets::Cca). Experimental: it was never tried on
+/// hardware.
+#[cfg(feature = "cca")]
+pub mod cca {
+    pub use crate::tickets::tee::cca::RealmMeasurement;
 }

@@ -28,82 +28,56 @@
 
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
-mod handles;
+pub(crate) mod handles;
 mod kinds;
-mod store;
+pub(crate) mod store;
 mod table;
 #[cfg(test)]
 mod testing;
 mod types;
 
-#[doc(hidden)]
-pub use self::{
-    handles::{
-        client::declared_client,
-        collection::{
-            Field, Replicated, ReplicatedStruct, Snapshot, StructDeclaration, field, is_strict,
-        },
-        handle::{Handle, online},
-    },
-    store::{
-        MigratedFields, Part, StoreRole,
-        collection::{Collection, StateOf},
-    },
-};
-
-pub use self::{
-    handles::client::CollectionClient,
-    kinds::{
-        cell::Cell, locks::Locks, map::Map, once::Once, queue::PriorityQueue, set::Set,
-        topic::Topic, vec::Vec, work::WorkQueue,
-    },
-    store::{TxError, config::CollectionConfig},
-    types::{
-        error::{Error, FullCause},
-        version::Version,
-    },
-};
-pub(crate) use self::{handles::collection::collection_formats, kinds::names::roles_of};
 pub use self::{
     handles::{
         changes::{Change, Changes, Lagged},
-        client::{ConnectStruct, Writes},
-        define::{
-            CollectionDef, CollectionFromDef, CollectionReader, CollectionWriter, ReaderDef,
-            ReaderOf, WriterDef, WriterOf,
-        },
+        client::{CollectionClient, Writes},
+        declared::ConnectStruct,
         extend::Extending,
     },
     kinds::{
-        cell::{CellChange, CellCommand, CellReader, CellState, CellTx, CellWriter},
-        locks::{LockChange, LockCommand, LockError, LockGuard, LockState, LockTx},
-        map::{
-            MapChange, MapCommand, MapEntry, MapIter, MapKeys, MapReader, MapState, MapTx,
-            MapValues, MapWriter,
-        },
-        once::{OnceChange, OnceCommand, OnceReader, OnceState, OnceTx, OnceWriter},
+        cell::{Cell, CellChange, CellCommand, CellState, CellTx},
+        locks::{LockChange, LockCommand, LockError, LockGuard, LockState, LockTx, Locks},
+        map::{Map, MapChange, MapCommand, MapEntry, MapIter, MapKeys, MapState, MapTx, MapValues},
+        once::{Once, OnceChange, OnceCommand, OnceState, OnceTx},
         queue::{
-            BoundedPriorityQueue, PriorityQueueReader, PriorityQueueWriter, QueueChange,
-            QueueCommand, QueueIter, QueueRange, QueueState, QueueTx, UnboundedPriorityQueue,
+            PriorityQueue, QueueChange, QueueCommand, QueueIter, QueueRange, QueueState, QueueTx,
         },
-        set::{SetChange, SetCommand, SetIter, SetReader, SetState, SetTx, SetWriter},
-        topic::{TopicChange, TopicCommand, TopicState, TopicTx},
-        vec::{VecChange, VecCommand, VecIter, VecReader, VecState, VecTx, VecWriter},
+        set::{Set, SetChange, SetCommand, SetIter, SetState, SetTx},
+        topic::{Topic, TopicChange, TopicCommand, TopicState, TopicTx},
+        vec::{Vec, VecChange, VecCommand, VecIter, VecState, VecTx},
         work::{
-            Job, JobOptions, WorkChange, WorkCommand, WorkCounts, WorkQueueReader, WorkQueueWriter,
-            WorkState, WorkTx,
+            Job, JobOptions, WorkChange, WorkCommand, WorkCounts, WorkQueue, WorkState, WorkTx,
         },
     },
     store::{
-        Abort, Transaction, TxCore,
+        Abort, Transaction, TxError,
         bookmark::{Bookmark, BookmarkError},
+        config::CollectionConfig,
         when::When,
         writing::Writing,
     },
     types::{
         command::Command,
+        error::{Error, FullCause},
         events::{CollectionEvent, CollectionEvents},
         value::{Key, OrderedKey, Value},
+        version::Version,
     },
 };
-pub use crate::id::UniqueId as StoreId;
+pub(crate) use self::{
+    handles::{
+        collection::{ReplicatedStruct, collection_formats},
+        handle::Handle,
+    },
+    kinds::names::roles_of,
+    store::{StoreRole, collection::Collection},
+};

@@ -131,28 +131,6 @@ impl Config {
     }
 }
 
-/// A value that converts into a [`Config`].
-#[doc(hidden)]
-pub trait IntoConfig {
-    /// Returns the validated configuration.
-    ///
-    /// # Errors
-    /// As [`ConfigBuilder::build`].
-    fn into_config(self) -> Result<Config, ConfigBuilderError>;
-}
-
-impl IntoConfig for Config {
-    fn into_config(self) -> Result<Config, ConfigBuilderError> {
-        Ok(self)
-    }
-}
-
-impl IntoConfig for ConfigBuilder {
-    fn into_config(self) -> Result<Config, ConfigBuilderError> {
-        self.build()
-    }
-}
-
 /// Changes the defaults of a [`Config`].
 ///
 /// ```

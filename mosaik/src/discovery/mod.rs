@@ -35,7 +35,7 @@ mod refusal;
 mod request;
 pub(crate) mod roles;
 mod rtt;
-mod samples;
+pub(crate) mod samples;
 mod search;
 mod shared;
 mod skew;
@@ -52,7 +52,7 @@ pub(crate) use admission::HelloSections;
 pub use bootstrap::{Bootstrap, BootstrapError, BootstrapHost};
 pub use catalog::Catalog;
 pub(crate) use catalog::{PeerDelta, PeerDeltas};
-pub use config::{Config, ConfigBuilder, ConfigBuilderError, IntoConfig};
+pub use config::{Config, ConfigBuilder, ConfigBuilderError};
 pub use description::Description;
 pub use entry::{PeerEntry, SignedPeerEntry};
 pub use error::Error;
@@ -65,8 +65,6 @@ pub use node_ticket::{NodeTicket, NodeTicketError};
 pub use peer_info::PeerInfo;
 pub use refusal::{Refusal, Refusals};
 pub(crate) use roles::{MAX_ROLES, Roles};
-#[doc(hidden)]
-pub use samples::made_up_entries;
 pub(crate) use search::{ExpectedPeer, SEARCH_LIMIT};
 pub use skew::ClockSkew;
 #[cfg(feature = "cli")]

@@ -17,7 +17,6 @@ use crate::{
 
 /// Returns signed records of `count` fictitious peers, dated `now`. Each has an address, two tags,
 /// two streams and a heartbeat.
-#[doc(hidden)]
 pub fn made_up_entries(
     network: NetworkId,
     count: u64,

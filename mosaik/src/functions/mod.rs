@@ -28,7 +28,7 @@ mod access;
 mod budget;
 pub mod caller;
 mod config;
-mod context;
+pub(crate) mod context;
 mod contract;
 mod credit;
 mod def;
@@ -41,7 +41,7 @@ mod protocol;
 mod registry;
 pub(crate) mod report;
 mod served;
-pub mod status;
+mod status;
 mod suspects;
 mod unlisted;
 
@@ -49,23 +49,24 @@ use std::{fmt, sync::Arc};
 
 pub(crate) use self::{
     caller::stage::{AttemptError, StageCaller, StageResponse},
-    context::ItemAttempt,
+    context::{ItemAttempt, ItemId},
     unlisted::{HandlerPool, PeerCaller, UnlistedHandler, UnlistedOptions},
-};
-pub use self::{
-    caller::{Caller, Responses},
-    config::{Config, ConfigBuilder, ConfigBuilderError},
-    context::{CallContext, ItemId},
-    def::{Function, FunctionCaller, FunctionHandler},
-    error::{CallError, ErrorText},
-    handler::Handler,
-    protocol::{Response, Streamed},
 };
 use self::{
     caller::{CallerState, HandlerLiveness, MismatchLog, ResolutionCache},
     meter::RejectedCallsMeter,
     registry::FunctionRegistry,
     report::HandlerReport,
+};
+pub use self::{
+    caller::{handle::Caller, responses::Responses},
+    config::{Config, ConfigBuilder, ConfigBuilderError},
+    context::CallContext,
+    def::Function,
+    error::{CallError, ErrorText},
+    handler::handle::Handler,
+    protocol::{Response, Streamed},
+    status::When,
 };
 use crate::{
     discovery::Discovery,
@@ -76,7 +77,7 @@ use crate::{
     transport::{Exchange, StreamKind, Transport},
     util::weak_list::WeakList,
 };
-pub use crate::{eligibility::Preference, id::FunctionId, trace::TraceContext};
+pub use crate::{eligibility::Preference, id::FunctionId};
 
 /// The dependencies of [`Functions`].
 #[derive(Debug)]
@@ -211,30 +212,5 @@ impl fmt::Debug for Functions {
         f.debug_struct("Functions")
             .field("served", &self.0.registry.served())
             .finish_non_exhaustive()
-    }
-}
-
-/// The return type of a fallible function. Implemented for `Result`, so that aliases of it work
-/// too.
-#[doc(hidden)]
-pub trait Outcome {
-    /// The response type.
-    type Response;
-    /// The function's error type.
-    type Error;
-
-    /// The result itself.
-    ///
-    /// # Errors
-    /// The function's own.
-    fn into_result(self) -> Result<Self::Response, Self::Error>;
-}
-
-impl<T, E> Outcome for Result<T, E> {
-    type Response = T;
-    type Error = E;
-
-    fn into_result(self) -> Self {
-        self
     }
 }

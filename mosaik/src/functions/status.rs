@@ -2,11 +2,7 @@
 
 use std::future::Future;
 
-use crate::eligibility;
-
-/// A condition on the peers that serve a function and satisfy the caller's conditions: a future
-/// that resolves when it is met.
-pub use crate::eligibility::Conditions as HandlerConditions;
+use crate::eligibility::{self, Conditions};
 
 /// Awaitable conditions of a caller. Cheap to clone.
 #[derive(Clone, derive_more::Debug)]
@@ -21,7 +17,7 @@ impl When {
     /// Resolves when the function can be called: when the condition given to `online_when` is met.
     /// At once if it is so already. Cancel safe.
     #[must_use]
-    pub fn online(&self) -> HandlerConditions {
+    pub fn online(&self) -> Conditions {
         self.0.online()
     }
 
@@ -37,15 +33,15 @@ impl When {
     }
 
     /// A condition on those who serve the function: at least one unless
-    /// [`minimum_of`](HandlerConditions::minimum_of) says otherwise.
+    /// [`minimum_of`](Conditions::minimum_of) says otherwise.
     #[must_use]
-    pub fn available(&self) -> HandlerConditions {
+    pub fn available(&self) -> Conditions {
         self.0.subscribed()
     }
 
     /// The opposite of [`When::available`].
     #[must_use]
-    pub fn unavailable(&self) -> HandlerConditions {
+    pub fn unavailable(&self) -> Conditions {
         self.0.unsubscribed()
     }
 }

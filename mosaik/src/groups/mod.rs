@@ -31,7 +31,10 @@ pub(crate) use self::replica::encoding::{
     session_id::SessionId,
 };
 pub use self::{
-    commands::scrub::{KeptResponses, ScrubReport},
+    commands::{
+        backup::error::BackupError,
+        scrub::{KeptResponses, ScrubReport},
+    },
     consensus::bonds::{Bond, Bonds},
     handles::{
         builder::{GroupBuilder, JoinError},
@@ -59,8 +62,7 @@ pub use self::{
         format::{HoldReason, NotYet, UpgradeHold, UpgradeStatus},
         machine::{
             Command, CommandRng, Migration, NoOp, Overwrite, Query, QueryResult, Response,
-            SnapshotReader, SnapshotWriter, StateMachine, StateMachineMessage, decode_state,
-            digest_state, encode_state,
+            SnapshotReader, SnapshotWriter, StateMachine, decode_state, digest_state, encode_state,
         },
         outbox::{Keep, Offset, ParseOffsetError},
         replay::{ChangedCommand, DropReason, DroppedCalls},
@@ -74,7 +76,7 @@ pub use self::{
             Config, ConfigBuilder, ConfigBuilderError, ConsensusConfig, ConsensusConfigBuilder,
             ConsensusConfigBuilderError, Consistency, OnRivals, Upgrade,
         },
-        error::{OnceError, OperateError, backup::BackupError, storage::StorageError},
+        error::{OnceError, OperateError, storage::StorageError},
         index::{Cursor, Index, IndexRange, Term},
         preference::LeadershipPreference,
     },
@@ -84,6 +86,7 @@ pub(crate) use self::{
     handles::{
         divergence::compare_states,
         family::{GroupInstance, ListedMember},
+        group::Group,
         named::NamedSettings,
         registry::{GroupsParts, MachineFactory, NewMemberParts},
         report::GroupChange,
@@ -102,7 +105,8 @@ pub(crate) use self::{
         encoding::{reply::Reply, response::MachineResponse, run::CallsReader},
         format::{description::MachineFormat, earlier::EarlierVersion},
         machine::{
-            CallRecorder, ErasedMachine, FrozenMachine, MachinePanic, ResponseSink, machine_formats,
+            CallRecorder, ErasedMachine, FrozenMachine, MachinePanic, ResponseSink,
+            StateMachineMessage, machine_formats,
         },
     },
     storage::{DirectoryLock, DiskStore, check_storage_key},
@@ -117,7 +121,6 @@ pub use self::{
     handles::{
         client::Client,
         error::{CommandError, QueryError},
-        group::Group,
         link::{ClientOf, GroupReaderOf},
         reader::GroupReader,
         timeout::WithTimeout,
@@ -128,4 +131,4 @@ pub use self::{
         key::GroupKey,
     },
 };
-pub use crate::{id::GroupId, util::watching::Watching};
+pub use crate::util::watching::Watching;

@@ -7,7 +7,7 @@ use iroh::SecretKey;
 
 use super::{
     CallerReport, CursorChange, CursorReport, DeclaredTypes, InspectRefusal, NodeHealthReport,
-    NodeReport, Schema,
+    NodeReport,
     protocol::{GroupOperation, InspectRequest, InspectResponse, operator_proof},
     report::ReportExtension,
 };
@@ -18,7 +18,7 @@ use crate::{
     id::UniqueId,
     pipelines::{PipelineReport, StageReport},
     schema::{
-        self, checked_schema_of,
+        self, Schema, checked_schema_of,
         declaration::{Declarations, SchemaChoice},
         schema_of,
     },

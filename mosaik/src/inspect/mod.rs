@@ -66,7 +66,7 @@ pub use crate::{
         services::outbox::{CursorChange, CursorReport, OutboxReport},
     },
     schema::{
-        DynamicValue, Schema, ShapeError,
+        DynamicValue, ShapeError,
         declaration::{Declaration, TypeReport},
     },
     streams::{

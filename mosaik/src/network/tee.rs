@@ -215,7 +215,7 @@ impl Tee {
         self.install(self.on_thread(Self::issue).await?)
     }
 
-    pub(super) fn source(&self) -> Arc<dyn EvidenceSource> {
+    fn source(&self) -> Arc<dyn EvidenceSource> {
         self.inputs.lock().source.get_or_insert_with(tee::local_source).clone()
     }
 
@@ -235,17 +235,13 @@ impl Tee {
     }
 
     /// Issues a ticket for the handle's lifetime, and blocks meanwhile.
-    pub(super) fn issue(&self) -> Result<OwnTicket, TeeError> {
-        let until = self.discovery.date().checked_add(self.lifetime);
-        self.issue_until(until.map_or(Expiration::Never, Expiration::At))
-    }
-
-    pub(super) fn issue_until(&self, until: Expiration) -> Result<OwnTicket, TeeError> {
+    fn issue(&self) -> Result<OwnTicket, TeeError> {
         if self.inputs.lock().refuses_key {
             return Err(TeeError::StoredKey);
         }
 
         let issued_at = self.discovery.date();
+        let until = issued_at.checked_add(self.lifetime).map_or(Expiration::Never, Expiration::At);
         if until.is_expired_at(issued_at) {
             return Err(TeeError::Expired);
         }
@@ -258,7 +254,7 @@ impl Tee {
         Ok(OwnTicket { ticket, issued_at, endorsements_version })
     }
 
-    pub(super) fn install(&self, own: OwnTicket) -> Result<(), TeeError> {
+    fn install(&self, own: OwnTicket) -> Result<(), TeeError> {
         self.discovery.replace_ticket(own.ticket.clone())?;
         self.update_report(&own);
         self.tasks.spawn("tee.renewal", self.clone().keep_renewing(own));

@@ -247,7 +247,6 @@ fn in_key_order<Arg: Send + 'static, Ret: 'static>(step: Steps<Arg, Ret>) -> Ste
 }
 
 /// Returns the hash by which a source compares keys.
-#[doc(hidden)]
 pub fn hash_key(key: &(impl Hash + ?Sized)) -> u64 {
     let mut hasher = DefaultHasher::new();
     key.hash(&mut hasher);

@@ -5,7 +5,7 @@
 //! `#[mosaik::pipeline]` declares a pipeline, and a [`Builder`] does the same without macros. See the
 //! [guide](crate::guide::pipelines).
 
-mod builder;
+pub(crate) mod builder;
 mod end;
 mod error;
 mod handle;
@@ -23,8 +23,6 @@ use futures::future::join_all;
 use tokio::time::timeout_at;
 use tokio_util::task::TaskTracker;
 
-#[doc(hidden)]
-pub use self::builder::hash_key;
 use self::source::Source;
 pub use self::{
     builder::{Builder, EndOutput, Stage, StageOutput},
@@ -33,7 +31,7 @@ pub use self::{
     handle::{Pipeline, Receipt},
     report::{PipelineReport, StageReport},
 };
-pub use crate::functions::ItemId;
+pub use crate::functions::context::ItemId;
 use crate::{
     id::GroupId,
     lifecycle::Shutdown,

@@ -5,8 +5,7 @@ use std::any::{Any, TypeId};
 use super::{Streams, consumer, producer};
 use crate::{id::StreamId, schema::Datum, tickets::ZoneRef};
 
-/// A declaration with a producing end, for [`Streams::producer_for`]. `#[mosaik::stream]` and
-/// `declare::stream!` implement it.
+/// A declaration with a producing end, for [`Streams::producer_for`]. `#[mosaik::stream]` implements it.
 pub trait DeclaredProducer {
     /// The builder of that end.
     type ProducerBuilder<'s>;

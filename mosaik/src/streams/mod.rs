@@ -47,7 +47,6 @@ mod codec;
 mod config;
 pub mod consumer;
 pub(crate) mod declared;
-mod def;
 mod error;
 mod frames;
 #[cfg(any(test, feature = "fuzzing"))]
@@ -59,7 +58,7 @@ mod protocol;
 mod registry;
 mod requirement_id;
 mod serve;
-pub mod status;
+mod status;
 #[cfg(test)]
 mod tests;
 
@@ -81,16 +80,18 @@ use self::{
 pub use self::{
     codec::CodecError,
     config::{BackoffFactory, Config, ConfigBuilder, ConfigBuilderError},
-    consumer::Consumer,
+    consumer::handle::Consumer,
     declared::{DeclaredConsumer, DeclaredProducer},
-    def::{StreamConsumer, StreamProducer},
     error::SubscribeError,
-    producer::Producer,
-    status::{ChannelConditions, ChannelInfo, State, Stats, When},
+    producer::{
+        builder::{Named, Unnamed},
+        handle::Producer,
+    },
+    status::{ChannelInfo, State, Stats, When},
 };
 use crate::{
     discovery::Discovery,
-    id::{NetworkId, PeerId},
+    id::{NetworkId, PeerId, StreamId},
     lifecycle::Shutdown,
     schema::{Datum, declaration::Declarations, sealed::ZoneLabel},
     system::{random::Random, tasks::Tasks},
@@ -98,7 +99,7 @@ use crate::{
     tickets::{TicketValidator, ZoneRef, Zones},
     transport::{StreamKind, Transport},
 };
-pub use crate::{eligibility::Preference, id::StreamId, schema::Difference as SchemaDifference};
+pub use crate::{eligibility::Conditions, schema::Difference as SchemaDifference};
 
 /// The dependencies of [`Streams`].
 #[derive(Debug)]

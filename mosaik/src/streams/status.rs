@@ -12,7 +12,7 @@ use std::{
 
 use tokio::{sync::watch, time::Instant};
 
-pub use crate::eligibility::{Conditions as ChannelConditions, When};
+pub use crate::eligibility::When;
 use crate::{
     discovery::PeerEntry,
     id::{PeerId, StreamId},

@@ -2,17 +2,14 @@
 
 use mosaik::{
     Network,
-    collections::{
-        BoundedPriorityQueue, CollectionDef, PriorityQueue, PriorityQueueReader,
-        PriorityQueueWriter, QueueChange,
-    },
+    collections::{PriorityQueue, QueueChange},
     futures::{StreamExt, future::join_all},
 };
 use mosaik_tests::{secs, within};
 
 use super::{config, done, everywhere, four, online, reach};
 
-type Best = BoundedPriorityQueue<u64, String, u64, 3>;
+type Best = PriorityQueue<u64, String, u64, 3>;
 
 fn key(text: &str) -> String {
     text.to_owned()
@@ -174,7 +171,7 @@ async fn removals_free_capacity(nodes: [Network; 4]) {
 
 #[mosaik::network_test(sim, seed = 1)]
 async fn bound_of_one_keeps_the_highest(nodes: [Network; 4]) {
-    type Top = BoundedPriorityQueue<u64, String, u64, 1>;
+    type Top = PriorityQueue<u64, String, u64, 1>;
     let (one, two, reader, late) = four!(nodes, Top, "top");
     done(one.insert(5, key("a"), 0)).await;
     done(two.insert(3, key("b"), 0)).await;
@@ -188,7 +185,7 @@ async fn bound_of_one_keeps_the_highest(nodes: [Network; 4]) {
 
 #[mosaik::network_test(sim, seed = 1)]
 async fn bound_of_zero_keeps_nothing(nodes: [Network; 4]) {
-    type Nothing = BoundedPriorityQueue<u64, String, u64, 0>;
+    type Nothing = PriorityQueue<u64, String, u64, 0>;
     let (one, two, reader, late) = four!(nodes, Nothing, "nothing");
     done(one.insert(5, key("a"), 0)).await;
     let version = done(two.extend(entries([(1, "b"), (2, "c")]))).await;
@@ -240,7 +237,7 @@ async fn evictions_are_reported(nodes: [Network; 2]) {
 
 #[mosaik::network_test(sim, seed = 1)]
 async fn concurrent_inserts_converge_on_all_members(nodes: [Network; 4]) {
-    type Ten = BoundedPriorityQueue<u64, String, u64, 10>;
+    type Ten = PriorityQueue<u64, String, u64, 10>;
     let (one, two, reader, late) = four!(nodes, Ten, "many");
     let writes = (0..100_u64).map(|number| {
         let writer = if number % 2 == 0 { &one } else { &two };
@@ -262,8 +259,7 @@ async fn concurrent_inserts_converge_on_all_members(nodes: [Network; 4]) {
 #[mosaik::network_test(sim, seed = 1)]
 async fn different_bounds_are_different_collections(nodes: [Network; 1]) {
     let three = Best::new_with_config(&nodes[0], "bounds", config());
-    let four =
-        BoundedPriorityQueue::<u64, String, u64, 4>::new_with_config(&nodes[0], "bounds", config());
+    let four = PriorityQueue::<u64, String, u64, 4>::new_with_config(&nodes[0], "bounds", config());
     let any = PriorityQueue::<u64, String, u64>::new_with_config(&nodes[0], "bounds", config());
     assert_ne!(three.group_id(), four.group_id());
     assert_ne!(three.group_id(), any.group_id());
@@ -271,14 +267,4 @@ async fn different_bounds_are_different_collections(nodes: [Network; 1]) {
     online(four.when()).await;
     done(four.extend(entries([(1, "a"), (2, "b"), (3, "c"), (4, "d"), (5, "e")]))).await;
     assert_eq!((four.keys(), three.len(), any.len()), (key("bcde"), 0, 0));
-}
-
-#[mosaik::network_test(sim, seed = 1)]
-async fn definition_opens_the_queue(nodes: [Network; 2]) {
-    const BEST: CollectionDef<Best> = CollectionDef::new(mosaik::unique_id!("best"));
-    let writer: PriorityQueueWriter<u64, String, u64, 3> = BEST.writer(&nodes[0]);
-    let reader: PriorityQueueReader<u64, String, u64, 3> = BEST.reader(&nodes[1]);
-    let version = done(writer.extend(entries([(1, "a"), (2, "b"), (3, "c"), (4, "d")]))).await;
-    reach(reader.when(), version).await;
-    assert_eq!((reader.keys(), reader.capacity()), (key("bcd"), 3));
 }

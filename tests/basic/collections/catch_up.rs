@@ -7,7 +7,7 @@ use std::{
 
 use mosaik::{
     Bytes, Network,
-    collections::{CollectionConfig, Map, MapReader, MapWriter, Version},
+    collections::{CollectionConfig, Map, Version},
     futures::{StreamExt, future::join_all, stream::FuturesUnordered},
 };
 use mosaik_tests::{nodes, secs, within};
@@ -26,7 +26,7 @@ const EVERY: Duration = Duration::from_millis(10);
 const UNDER_WAY: usize = 10;
 
 /// Writes at a fixed rate until `enough` is set, and returns the latency of the slowest batch.
-async fn write(map: &MapWriter<u64, Bytes>, enough: &AtomicBool) -> Duration {
+async fn write(map: &Map<u64, Bytes>, enough: &AtomicBool) -> Duration {
     let mut clock = interval(EVERY);
     let mut slowest = Duration::ZERO;
     let mut under_way = FuturesUnordered::new();
@@ -57,7 +57,7 @@ fn config() -> CollectionConfig {
 }
 
 /// Opens a reader while writes go on, and checks for some seconds that it gets to whatever is written.
-async fn follow(node: &Network, map: &MapWriter<u64, Bytes>) -> MapReader<u64, Bytes> {
+async fn follow(node: &Network, map: &Map<u64, Bytes>) -> Map<u64, Bytes, false> {
     let begun = Instant::now();
     let reader = Numbers::reader_with_config(node, "busy", config());
     let current = reader.when().reaches(map.version());

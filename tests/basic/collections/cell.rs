@@ -2,7 +2,7 @@
 
 use mosaik::{
     Network,
-    collections::{Cell, CellChange, CellReader, CellWriter, CollectionFromDef, Error},
+    collections::{Cell, CellChange, Error},
     futures::{FutureExt, StreamExt, future::join_all},
     groups::Quorum,
 };
@@ -21,8 +21,7 @@ impl<const W: bool> Reads for Cell<u64, W> {
     /// However it is read, it is the same.
     fn value(&self) -> Option<u64> {
         let value = self.read();
-        assert_eq!((self.get(), self.is_some()), (value, value.is_some()));
-        assert_eq!([self.is_empty(), self.is_none()], [value.is_none(); 2]);
+        assert_eq!((self.is_some(), self.is_none()), (value.is_some(), value.is_none()));
         value
     }
 }
@@ -43,7 +42,7 @@ async fn write_and_read(nodes: [Network; 4]) {
     let first = done(one.write(1)).await;
     assert_eq!(one.value(), Some(1), "the writer shows it at once");
     everywhere!(first, [two, reader], |cell: &dyn Reads| assert_eq!(cell.value(), Some(1)));
-    let second = done(two.set(2)).await;
+    let second = done(two.write(2)).await;
     assert!(second > first);
     let late = late().await;
     everywhere!(second, [one, two, reader, late], |cell: &dyn Reads| {
@@ -164,7 +163,7 @@ async fn concurrent_exchanges_have_one_winner(nodes: [Network; 3]) {
     let won: Vec<u64> =
         tried.iter().zip(0..).filter(|(it, _)| it.as_ref().unwrap().1).map(|it| it.1).collect();
     assert_eq!(won.len(), 1);
-    eventually(secs(5), "the value", || cells.iter().all(|(cell, _)| cell.get() == Some(won[0])))
+    eventually(secs(5), "the value", || cells.iter().all(|(cell, _)| cell.read() == Some(won[0])))
         .await;
 }
 
@@ -183,7 +182,7 @@ async fn concurrent_updates_are_not_lost(nodes: [Network; 3]) {
     };
     let counted = join_all(cells.iter().map(|(cell, _)| count(cell.clone())));
     within(secs(60), "updates", counted).await;
-    eventually(secs(5), "the sum", || cells.iter().all(|(cell, _)| cell.get() == Some(60))).await;
+    eventually(secs(5), "the sum", || cells.iter().all(|(cell, _)| cell.read() == Some(60))).await;
     let (version, none) = done(cells[0].0.update(|_| None)).await;
     assert_eq!((none, cells[0].0.value(), cells[0].0.version()), (None, None, version));
 }
@@ -265,10 +264,9 @@ async fn failed_write_returns_its_input(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn published_names_open_the_cell(nodes: [Network; 2]) {
-    let writer: CellWriter<String> =
-        <Cell<String> as CollectionFromDef>::writer(&nodes[0], "def".into());
-    let reader = CellReader::<String>::reader(&nodes[1], "def".into());
+async fn id_and_kind_name_the_cell(nodes: [Network; 2]) {
+    let writer = Cell::<String>::new(&nodes[0], "def");
+    let reader = Cell::<String>::reader(&nodes[1], "def");
     let version = done(writer.write("a".into())).await;
     reach(reader.when(), version).await;
     eventually(secs(5), "the value", || reader.read().as_deref() == Some("a")).await;

@@ -57,7 +57,7 @@ async fn commands_on_several_fields_apply_together(nodes: [Network; 2]) {
     done(works.paused().execute(CellCommand::Clear)).await;
     let log: std::vec::Vec<_> = works.log().iter().map(|line| line.to_string()).collect();
     assert_eq!(log, ["to dig", "now", "and", "then"]);
-    assert_eq!((works.open_jobs().len(), works.paused().get()), (1, None));
+    assert_eq!((works.open_jobs().len(), works.paused().read()), (1, None));
     let version = works.version();
     assert_eq!(done(works.execute_many(vec![])).await, version, "nothing is logged");
 }

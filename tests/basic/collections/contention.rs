@@ -43,7 +43,7 @@ async fn updates_of_one_node_all_count(nodes: [Network; 2]) {
     let [site, _other] = open(&nodes).await;
     overlap(async |_| _ = site.visits().entry(0).update(increment).await.unwrap()).await;
     overlap(async |_| _ = site.total().update(increment).await.unwrap()).await;
-    assert_eq!((site.visits().get(&0), site.total().get()), (Some(200), Some(200)));
+    assert_eq!((site.visits().get(&0), site.total().read()), (Some(200), Some(200)));
 }
 
 #[mosaik::network_test(sim, seed = 1)]
@@ -87,5 +87,5 @@ async fn update_that_is_not_polled_does_not_stop_the_others(nodes: [Network; 2])
 
     site.total().update(increment).await.unwrap();
     stalled.await.unwrap();
-    assert_eq!(site.total().get(), Some(11));
+    assert_eq!(site.total().read(), Some(11));
 }

@@ -51,7 +51,7 @@ async fn late_member_gets_all_fields_and_expiries_in_one_snapshot(nodes: [Networ
     assert_eq!((late.stock().len(), late.stock().get(&key("cake"))), (3, Some(2)));
     assert!(late.log().iter().eq(0..10_u32));
     assert_eq!(late.open().iter_sorted().collect::<Vec<_>>(), [key("back"), key("side")]);
-    assert_eq!((late.owner().get(), late.sold().get()), (Some(key("ann")), Some(7)));
+    assert_eq!((late.owner().read(), late.sold().read()), (Some(key("ann")), Some(7)));
     assert!(late.best().iter().eq(shop.best().iter()) && late.best().len() == 3);
 
     drop(other);

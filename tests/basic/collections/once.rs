@@ -2,7 +2,7 @@
 
 use mosaik::{
     Network,
-    collections::{Cell, CollectionFromDef, Error, Once, OnceChange, OnceReader, OnceWriter},
+    collections::{Cell, Error, Once, OnceChange},
     futures::{FutureExt, StreamExt, future::join_all},
     groups::Quorum,
 };
@@ -21,8 +21,7 @@ impl<const W: bool> Reads for Once<u64, W> {
     /// However it is read, it is the same.
     fn value(&self) -> Option<u64> {
         let value = self.read();
-        assert_eq!((self.get(), self.is_some()), (value, value.is_some()));
-        assert_eq!([self.is_empty(), self.is_none()], [value.is_none(); 2]);
+        assert_eq!((self.is_some(), self.is_none()), (value.is_some(), value.is_none()));
         assert_eq!(self.await_value().now_or_never(), value);
         value
     }
@@ -46,22 +45,10 @@ async fn first_write_wins(nodes: [Network; 4]) {
     everywhere!(first, [two, reader], |once: &dyn Reads| assert_eq!(once.value(), Some(1)));
     // Later ones are writes that change nothing.
     let second = done(two.write(2)).await;
-    let third = done(one.set(3)).await;
+    let third = done(one.write(3)).await;
     assert!(first < second && second < third);
     let late = late().await;
     everywhere!(third, [one, two, reader, late], |once: &dyn Reads| {
-        assert_eq!(once.value(), Some(1));
-    });
-}
-
-#[mosaik::network_test(sim, seed = 1)]
-async fn set_is_a_write(nodes: [Network; 4]) {
-    let (one, two, reader, late) = four!(nodes, Seed, "set");
-    let version = done(one.set(1)).await;
-    assert_eq!((one.value(), one.version()), (Some(1), version));
-    let version = done(two.write(2)).await;
-    let late = late().await;
-    everywhere!(version, [one, two, reader, late], |once: &dyn Reads| {
         assert_eq!(once.value(), Some(1));
     });
 }
@@ -234,10 +221,9 @@ async fn failed_write_returns_its_input(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn published_names_open_the_once(nodes: [Network; 2]) {
-    let writer: OnceWriter<String> =
-        <Once<String> as CollectionFromDef>::writer(&nodes[0], "def".into());
-    let reader = OnceReader::<String>::reader(&nodes[1], "def".into());
+async fn id_and_kind_name_the_once(nodes: [Network; 2]) {
+    let writer = Once::<String>::new(&nodes[0], "def");
+    let reader = Once::<String>::reader(&nodes[1], "def");
     let version = done(writer.write("a".into())).await;
     reach(reader.when(), version).await;
     eventually(secs(5), "the value", || reader.read().as_deref() == Some("a")).await;

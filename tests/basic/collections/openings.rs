@@ -1,10 +1,6 @@
 //! Opening collections: roles, and the state that handles share.
 
-use mosaik::{
-    Network,
-    collections::{CollectionFromDef, Map, MapReader},
-    groups::Quorum,
-};
+use mosaik::{Network, collections::Map, groups::Quorum};
 use mosaik_tests::{eventually, secs, within};
 
 use super::{config, done, online, reach};
@@ -22,7 +18,7 @@ async fn sole_writer_comes_online(nodes: [Network; 1]) {
 
 #[mosaik::network_test(sim, seed = 1)]
 async fn reader_is_online_only_with_a_writer(nodes: [Network; 2]) {
-    let reader: MapReader<String, u64> = Scores::reader_with_config(&nodes[0], "late", config());
+    let reader: Map<String, u64, false> = Scores::reader_with_config(&nodes[0], "late", config());
     let waited = tokio::time::timeout(secs(5), reader.when().online()).await;
     assert!(waited.is_err(), "there is nobody to read from");
     let writer = Scores::writer_with_config(&nodes[1], "late", config());
@@ -199,16 +195,6 @@ async fn other_element_types_or_options_are_refused(nodes: [Network; 1]) {
     assert!(strict.insert("a".into(), 1).await.is_err());
     // The first one goes on.
     done(one.insert("a".into(), 1)).await;
-}
-
-/// The published names of readers.
-#[mosaik::network_test(sim, seed = 1)]
-async fn reader_type_opens_readers(nodes: [Network; 2]) {
-    let writer = <Scores as CollectionFromDef>::writer(&nodes[0], "def".into());
-    let reader = MapReader::<String, u64>::reader(&nodes[1], "def".into());
-    let version = done(writer.insert("a".into(), 1)).await;
-    reach(reader.when(), version).await;
-    eventually(secs(5), "the entry", || reader.contains_key(&"a".into())).await;
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]

@@ -96,7 +96,7 @@ async fn other_collections_refuse_a_panicking_write(nodes: [Network; 2]) {
     reach(once_there.when(), done(once.write(Moody(4))).await).await;
     assert_eq!((list_there.len(), list_there.front()), (1, Some(Moody(1))));
     assert_eq!((set_there.len(), set_there.contains(&Moody(2))), (1, true));
-    assert_eq!((cell_there.get(), once_there.get()), (Some(Moody(3)), Some(Moody(4))));
+    assert_eq!((cell_there.read(), once_there.read()), (Some(Moody(3)), Some(Moody(4))));
 }
 
 type Jobs<const IS_WRITER: bool> = PriorityQueue<Moody, Moody, Moody, { u64::MAX }, IS_WRITER>;

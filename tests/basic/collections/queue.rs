@@ -4,10 +4,7 @@ use std::ops::{Bound, RangeBounds};
 
 use mosaik::{
     Network,
-    collections::{
-        CollectionDef, Error, PriorityQueue, PriorityQueueReader, PriorityQueueWriter, QueueChange,
-        UnboundedPriorityQueue,
-    },
+    collections::{Error, PriorityQueue, QueueChange},
     futures::{StreamExt, future::join_all},
 };
 use mosaik_tests::{secs, within};
@@ -32,10 +29,9 @@ trait Reads {
     fn keys(&self) -> String;
 }
 
-impl<const W: bool> Reads for UnboundedPriorityQueue<i64, String, u64, W> {
+impl<const W: bool> Reads for PriorityQueue<i64, String, u64, { u64::MAX }, W> {
     fn all(&self) -> Vec<Job> {
         let all: Vec<_> = self.iter().collect();
-        assert_eq!(self.iter_asc().collect::<Vec<_>>(), all);
         assert_eq!((self.len(), self.is_empty()), (all.len(), all.is_empty()));
         let mut down = all.clone();
         down.sort_by_key(|(priority, ..)| std::cmp::Reverse(*priority));
@@ -303,7 +299,7 @@ async fn ranges_are_read(nodes: [Network; 4]) {
     reach(reader.when(), version).await;
     reach(late.when(), version).await;
     fn keys<const W: bool>(
-        queue: &UnboundedPriorityQueue<i64, String, u64, W>,
+        queue: &PriorityQueue<i64, String, u64, { u64::MAX }, W>,
         range: impl RangeBounds<i64>,
     ) -> String {
         queue.range(range).map(|(_, key, _)| key).collect()
@@ -381,7 +377,7 @@ async fn iterators_ignore_later_writes(nodes: [Network; 1]) {
     online(queue.when()).await;
     let jobs = (0..100).map(|number| (number % 7, format!("{number}"), 0));
     let version = done(queue.extend(jobs)).await;
-    let (mut up, mut down) = (queue.iter_asc(), queue.iter_desc());
+    let (mut up, mut down) = (queue.iter(), queue.iter_desc());
     assert_eq!((up.len(), up.version(), down.version()), (100, version, version));
     assert_eq!((up.next(), down.next()), (Some(job(0, "0", 0)), Some(job(6, "6", 0))));
     done(queue.clear()).await;
@@ -455,15 +451,4 @@ async fn failed_write_returns_its_input(nodes: [Network; 2]) {
         Err(Error::Offline(given, _)) => assert_eq!(given, "a"),
         other => panic!("{other:?}"),
     }
-}
-
-#[mosaik::network_test(sim, seed = 1)]
-async fn definition_opens_the_queue(nodes: [Network; 2]) {
-    const JOBS: CollectionDef<Jobs> = CollectionDef::new(mosaik::unique_id!("jobs"));
-    let writer: PriorityQueueWriter<i64, String, u64> = JOBS.writer(&nodes[0]);
-    let reader: PriorityQueueReader<i64, String, u64> = JOBS.reader(&nodes[1]);
-    assert_eq!((writer.capacity(), reader.capacity()), (u64::MAX, u64::MAX));
-    let version = done(writer.insert(1, key("a"), 1)).await;
-    reach(reader.when(), version).await;
-    assert_eq!(reader.all(), [job(1, "a", 1)]);
 }

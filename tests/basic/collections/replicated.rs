@@ -154,7 +154,7 @@ async fn conflicting_transaction_retries_and_then_gives_up(nodes: [Network; 2]) 
     let other = banks[1].accounts().insert(key("a"), 7);
     let (seen, other) = mosaik::futures::join!(seen, other);
     done(async { other }).await;
-    assert!(matches!((seen.unwrap(), runs.get()), (Some(1), 1) | (Some(7), 2)));
+    std::assert_matches!((seen.unwrap(), runs.get()), (Some(1), 1) | (Some(7), 2));
     // Each time.
     let intruder = banks[0].accounts().clone();
     runs.set(0);
@@ -182,7 +182,7 @@ async fn timed_out_transaction_applies_once_across_retries(nodes: [Network; 3]) 
     for vault in &vaults {
         online(vault.when()).await;
     }
-    done(vaults[2].coins().set(10)).await;
+    done(vaults[2].coins().write(10)).await;
     nodes.set_links(LinkQuality::default().with_latency(Duration::from_millis(100)));
     let mut taken = vaults[2].transaction(|tx| {
         let coins = tx.coins().get().unwrap_or(0);
@@ -205,7 +205,7 @@ async fn timed_out_transaction_applies_once_across_retries(nodes: [Network; 3]) 
         }
     };
     assert_eq!(outcome, Ok(10));
-    let all = || vaults.iter().all(|vault| vault.coins().get() == Some(9));
+    let all = || vaults.iter().all(|vault| vault.coins().read() == Some(9));
     eventually(secs(20), "the same vault everywhere", all).await;
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mosaik::{
     Network,
-    collections::{CollectionDef, Error, Lagged, Map, Set, SetChange, SetReader, SetWriter},
+    collections::{Error, Lagged, Map, Set, SetChange},
     futures::{StreamExt, future::join_all},
 };
 use mosaik_tests::{eventually, secs, within};
@@ -344,11 +344,10 @@ async fn failed_write_returns_its_input(nodes: [Network; 2]) {
 
 #[mosaik::network_test(sim, seed = 1)]
 async fn set_and_map_are_different_collections(nodes: [Network; 2]) {
-    const NAMES: CollectionDef<Names> = CollectionDef::new(mosaik::unique_id!("names"));
-    let set: SetWriter<String> = NAMES.writer(&nodes[0]);
+    let set = Names::new(&nodes[0], "names");
     let map = Map::<String, ()>::new(&nodes[0], mosaik::unique_id!("names"));
     assert_ne!(set.group_id(), map.group_id());
-    let reader: SetReader<String> = NAMES.as_reader().open(&nodes[1]);
+    let reader = Names::reader(&nodes[1], "names");
     let version = done(set.insert(name("a"))).await;
     reach(reader.when(), version).await;
     assert!(reader.contains(&name("a")) && map.is_empty());

@@ -23,8 +23,7 @@ impl<const W: bool> Reads for collections::Vec<u64, W> {
     fn all(&self) -> Vec<u64> {
         let all: Vec<u64> = self.iter().collect();
         assert_eq!((self.len(), self.is_empty()), (all.len(), all.is_empty()));
-        assert_eq!([self.front(), self.head()], [all.first().copied(); 2]);
-        assert_eq!([self.back(), self.last()], [all.last().copied(); 2]);
+        assert_eq!((self.front(), self.back()), (all.first().copied(), all.last().copied()));
         for (index, value) in all.iter().enumerate() {
             assert_eq!(self.get(index as u64), Some(*value));
             let first = all.iter().position(|other| other == value).unwrap();

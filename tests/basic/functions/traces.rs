@@ -4,7 +4,8 @@ use std::collections::HashMap;
 
 use mosaik::{
     Network,
-    functions::{CallContext, Caller, TraceContext},
+    functions::{CallContext, Caller},
+    trace::TraceContext,
 };
 use mosaik_tests::{secs, within};
 

@@ -1,10 +1,6 @@
 //! Catching up members that join late or return.
 
-use mosaik::{
-    Network,
-    futures::future::join_all,
-    groups::{Group, Quorum},
-};
+use mosaik::{Group, Network, futures::future::join_all, groups::Quorum};
 use mosaik_tests::{
     Counter,
     groups::{all_equal, all_online, builder, founded, one_leader, votes},

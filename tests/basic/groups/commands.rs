@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use mosaik::{
-    Network,
+    Group, Network,
     futures::future::join_all,
-    groups::{CommandError, ConsensusConfig, Consistency, Group, Index, QueryError, Quorum},
+    groups::{CommandError, ConsensusConfig, Consistency, Index, QueryError, Quorum},
 };
 use mosaik_tests::{
     Counter,
@@ -62,7 +62,7 @@ async fn write_is_readable_locally_and_reaches_others_promptly(nodes: [Network; 
         assert_eq!(groups[writer].committed(), index);
         assert_eq!(groups[writer].log_position().index(), index);
         let weak = groups[writer].query((), Consistency::Weak).await.unwrap();
-        assert_eq!((*weak, weak.state_position()), (round as u64 + 1, index));
+        assert_eq!((*weak, weak.at_position), (round as u64 + 1, index));
         let begun = Instant::now();
         for group in &groups {
             within(LIMIT, "the others", group.when().committed().reaches(index)).await;
@@ -157,7 +157,7 @@ async fn commands_and_strong_queries_fail_without_a_leader(nodes: [Network; 2]) 
     let strong = within(LIMIT, "a refusal", groups[0].query((), Consistency::Strong)).await;
     assert!(matches!(strong, Err(QueryError::Offline(..))));
     let weak = within(LIMIT, "an answer", groups[0].query((), Consistency::Weak)).await.unwrap();
-    assert_eq!((*weak, weak.state_position()), (0, Index(0)));
+    assert_eq!((*weak, weak.at_position), (0, Index(0)));
 }
 
 fn is_terminated<T>(answer: &Result<T, CommandError<Counter>>) -> bool {
@@ -198,7 +198,7 @@ async fn strong_query_sees_every_acknowledged_write(nodes: [Network; 3]) {
         within(LIMIT, "a command", all[writer].execute(1)).await.unwrap();
         let read = all[reader].query((), Consistency::Strong);
         let read = within(LIMIT, "a query", read).await.unwrap();
-        assert_eq!((*read, read.state_position()), (round, Index(round)));
+        assert_eq!((*read, read.at_position), (round, Index(round)));
     }
 }
 

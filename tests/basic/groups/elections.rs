@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use mosaik::{
-    Network,
-    groups::{ConsensusConfig, Group, GroupKey, Quorum},
+    Group, Network,
+    groups::{ConsensusConfig, GroupKey, Quorum},
     testing::{DiskCondition, DiskFaults, LinkQuality, simulate},
 };
 use mosaik_tests::{Counter, eventually, secs, within};

@@ -1,9 +1,6 @@
 //! Group lifecycle events.
 
-use mosaik::{
-    Network,
-    groups::{Group, GroupEvent},
-};
+use mosaik::{Group, Network, groups::GroupEvent};
 use mosaik_tests::{
     groups::{Events, all_online, await_event, event, founded, ids, join_strict, one_leader},
     secs, within,

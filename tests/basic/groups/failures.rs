@@ -9,11 +9,11 @@ use std::{
 };
 
 use mosaik::{
-    Bytes, Network, UniqueId,
+    Bytes, Group, Network, UniqueId,
     futures::FutureExt,
     groups::{
-        ApplyContext, CommandError, ConsensusConfig, Consistency, Group, GroupEvent, GroupKey,
-        Index, Quorum, StateMachine, decode_state, encode_state,
+        ApplyContext, CommandError, ConsensusConfig, Consistency, GroupEvent, GroupKey, Index,
+        Quorum, StateMachine, decode_state, encode_state,
     },
     primitives::encoding::{DecodeError, EncodeError},
 };

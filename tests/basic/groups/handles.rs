@@ -236,7 +236,7 @@ async fn futures_can_be_shared_between_threads(node: Network) {
     within(secs(20), "its start", shared(group.when().online())).await;
     within(secs(5), "it", shared(group.execute(1))).await.unwrap();
     let many = within(secs(5), "it", shared(group.execute_many([1, 2]))).await.unwrap();
-    assert!(many.contains(&many.first()) && *many.end() == 3);
+    assert!(many.contains(&many.first()) && many.last() == 3);
     let reached = shared(group.when().committed().reaches(&many)).now_or_never();
     assert_eq!(reached, Some(many.last()));
     assert_eq!(within(secs(5), "it", shared(group.feed(1))).await.unwrap(), 4);

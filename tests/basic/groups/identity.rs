@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use mosaik::{
-    Network,
-    groups::{ConsensusConfig, Group, GroupEvent, GroupKey, JoinError, Quorum},
+    Group, Network,
+    groups::{ConsensusConfig, GroupEvent, GroupKey, JoinError, Quorum},
     tickets::{Expiration, TicketValidator},
 };
 use mosaik_tests::{

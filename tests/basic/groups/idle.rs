@@ -9,9 +9,9 @@ use std::{
 };
 
 use mosaik::{
-    Network, UniqueId,
+    Group, Network, UniqueId,
     discovery::PeerEntry,
-    groups::{ConsensusConfig, Consistency, Group, GroupEvent, GroupKey, Quorum},
+    groups::{ConsensusConfig, Consistency, GroupEvent, GroupKey, Quorum},
     testing::LinkQuality,
     tickets::{Expiration, InvalidTicket, Ticket, TicketClass, TicketValidator},
 };

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use mosaik::{
-    Network,
-    groups::{ConsensusConfig, Cursor, Group, GroupEvent, LeadershipPreference, Quorum},
+    Group, Network,
+    groups::{ConsensusConfig, Cursor, GroupEvent, LeadershipPreference, Quorum},
 };
 use mosaik_tests::{
     Counter, eventually,

@@ -1,9 +1,9 @@
 //! Groups over sockets, in the time of the machine.
 
 use mosaik::{
-    Network,
+    Group, Network,
     futures::future::join_all,
-    groups::{ConsensusConfig, Consistency, Group, GroupBuilder, Quorum},
+    groups::{ConsensusConfig, Consistency, GroupBuilder, Quorum},
 };
 use mosaik_tests::{
     Counter, eventually,

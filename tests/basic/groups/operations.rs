@@ -6,10 +6,8 @@ use std::{
 };
 
 use mosaik::{
-    Network, SecretKey,
-    groups::{
-        FencingToken, Group, GroupEvent, LeaveReason, MembershipReason, OperateError, Quorum,
-    },
+    Group, Network, SecretKey,
+    groups::{FencingToken, GroupEvent, LeaveReason, MembershipReason, OperateError, Quorum},
 };
 use mosaik_tests::{
     Counter, eventually,

@@ -1,10 +1,10 @@
 //! The guarantees of each quorum under partitions and member loss.
 
 use mosaik::{
-    Network,
+    Group, Network,
     groups::{
-        CommandError, Consistency, Group, GroupEvent, JoinError, LeaveReason, MemberRefusal,
-        QueryError, Quorum,
+        CommandError, Consistency, GroupEvent, JoinError, LeaveReason, MemberRefusal, QueryError,
+        Quorum,
     },
     testing::Faults,
 };

@@ -1,11 +1,11 @@
 //! Group behaviour checked by the published crate's tests and not covered elsewhere.
 
 use mosaik::{
-    Bytes, Network, UniqueId,
+    Bytes, Group, Network, UniqueId,
     discovery::PeerEntry,
     groups::{
-        ApplyContext, ConsensusConfig, Group, GroupEvent, GroupKey, Quorum, StateMachine,
-        decode_state, encode_state,
+        ApplyContext, ConsensusConfig, GroupEvent, GroupKey, Quorum, StateMachine, decode_state,
+        encode_state,
     },
     primitives::encoding::{DecodeError, EncodeError},
     tickets::{Expiration, InvalidTicket, TicketClass, TicketValidator},

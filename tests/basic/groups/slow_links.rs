@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use mosaik::{
-    Network,
+    Group, Network,
     futures::future::join_all,
-    groups::{ConsensusConfig, Consistency, Group, GroupEvent, Quorum},
+    groups::{ConsensusConfig, Consistency, GroupEvent, Quorum},
     testing::{Faults, LinkQuality},
 };
 use mosaik_tests::{

@@ -3,11 +3,10 @@
 use std::sync::{Arc, Mutex};
 
 use mosaik::{
-    Bytes, UniqueId,
+    Bytes, Group, UniqueId,
     futures::future::join_all,
     groups::{
-        ApplyContext, ConsensusConfig, Group, GroupKey, Quorum, StateMachine, decode_state,
-        encode_state,
+        ApplyContext, ConsensusConfig, GroupKey, Quorum, StateMachine, decode_state, encode_state,
     },
     primitives::encoding::{DecodeError, EncodeError},
 };

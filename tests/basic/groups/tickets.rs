@@ -1,9 +1,9 @@
 //! Groups that require tickets.
 
 use mosaik::{
-    Network, PeerId, UniqueId,
+    Group, Network, PeerId, UniqueId,
     discovery::PeerEntry,
-    groups::{CommandError, ConsensusConfig, Group, GroupEvent, MembershipReason, Quorum},
+    groups::{CommandError, ConsensusConfig, GroupEvent, MembershipReason, Quorum},
     primitives::encoding,
     tickets::{Expiration, InvalidTicket, Ticket, TicketClass, TicketValidator},
 };

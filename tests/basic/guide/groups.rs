@@ -88,7 +88,7 @@ mod leader {
 }
 
 mod fencing {
-    use mosaik::groups::{Group, NoOp};
+    use mosaik::{Group, groups::NoOp};
     async fn charge(_: u64) -> &'static str {
         "charged"
     }

@@ -14,9 +14,7 @@ const EXCEPTIONS: &[&str] = &[
     // A peer's format may name any kind.
     "collections::store::format -> kinds",
     // Definitions are opened on a `&Network`.
-    "functions::def -> network",
     "groups::handles::link -> network",
-    "streams::def -> network",
     // An earlier format comes with the machine that applies it.
     "groups::replica::format::earlier -> machine",
     // Only the field knows the type of its items.

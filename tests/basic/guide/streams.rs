@@ -69,7 +69,7 @@ mod retain {
 }
 
 mod preferences {
-    use mosaik::{Network, streams::Preference};
+    use mosaik::{Network, functions::Preference};
 
     #[tokio::test]
     async fn runs() -> anyhow::Result<()> {

@@ -1,7 +1,7 @@
 //! The examples of the chapter on upgrading.
 
 use mosaik::{
-    collections::{CollectionWriter, Map},
+    collections::Map,
     groups::{GroupKey, Storage},
 };
 use mosaik_tests::{lone, private_dir, secs, unique_name, within};

@@ -2,8 +2,8 @@
 
 use futures::StreamExt;
 use mosaik::{
-    GroupId, Network, PeerId,
-    collections::{CollectionConfig, Map, StoreId},
+    GroupId, Network, PeerId, UniqueId,
+    collections::{CollectionConfig, Map},
     groups::{Consistency, GroupKey},
     inspect::{EntryQuery, InspectRefusal, Inspector, TapMode},
     testing::simulate,
@@ -94,7 +94,7 @@ async fn group_is_changed_only_with_its_key(nodes: [Network; 4]) {
 
 #[mosaik::network_test(sim)]
 async fn collection_with_a_secret_id_is_read_only_with_that_id(nodes: [Network; 2]) {
-    let id = StoreId::random();
+    let id = UniqueId::random();
     let map = Map::<u8, u8>::new(&nodes[1], id);
     within(secs(10), "the map", map.when().online()).await;
     let (group, mut query) = (only_group(&nodes).await, EntryQuery::default());
@@ -125,7 +125,7 @@ async fn trust_zone_values_are_never_shown(nodes: [Network; 2]) {
         let view = inspector.collection(peer, group, &EntryQuery::default()).await.unwrap();
         let call = inspector.call(peer, *handler.function_id(), &json("null"), secs(5)).await;
         let put = refused(view.put(&[json("1"), json("1")]).await);
-        let key = GroupKey::new(StoreId::from("inspect.sealed"));
+        let key = GroupKey::new(UniqueId::from("inspect.sealed"));
         let [backup, restore, _] = operations(inspector, peer, group, &key).await;
         for refusal in
             [refused(tap), refused(view.read().await), refused(call), put, backup, restore]

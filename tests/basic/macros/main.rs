@@ -10,7 +10,7 @@
 
 mod unreadable;
 
-use mosaik::{Network, StreamId, UniqueId, declare::stream, futures::StreamExt, tag, unique_id};
+use mosaik::{Network, StreamId, UniqueId, futures::StreamExt, tag, unique_id};
 use mosaik_tests::{nodes, secs, within};
 use serde::{Deserialize, Serialize};
 
@@ -41,12 +41,16 @@ pub enum Shape {
     Circle { radius: f64 },
 }
 
-stream!(pub Lines = String, "tests.macros.lines");
-stream!(
-    /// Only peers with a tag may consume it.
-    pub Gated = Vec<u8>, "tests.macros.gated",
-    consumer require: |peer| peer.tags().contains(&tag!("inside")),
-);
+#[mosaik::stream("tests.macros.lines", datum = String)]
+pub struct Lines;
+
+/// Only peers with a tag may consume it.
+#[mosaik::stream(
+    "tests.macros.gated",
+    datum = Vec<u8>,
+    consumer(require = |peer| peer.tags().contains(&tag!("inside")))
+)]
+pub struct Gated;
 
 #[tokio::test]
 async fn two_channels_of_one_type_do_not_mix() {

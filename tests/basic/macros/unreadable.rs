@@ -171,7 +171,7 @@ async fn every_write_method_refuses_unreadable_values([node]: [Network; 1]) {
     within(secs(20), "the board", board.when().online()).await;
     let queue = board.queue();
     within(secs(20), "a write", queue.insert(1, 1, sound())).await.unwrap();
-    within(secs(20), "a write", board.last().set(sound())).await.unwrap();
+    within(secs(20), "a write", board.last().write(sound())).await.unwrap();
     within(secs(20), "a write", board.jobs().insert(1, sound())).await.unwrap();
 
     let refused = |error: Option<EncodeError>| {
@@ -222,7 +222,7 @@ async fn every_write_method_refuses_unreadable_values([node]: [Network; 1]) {
         |tx| tx.jobs().insert_and_get(1, bad()),
         |tx| tx.jobs().try_exchange(&1, None, Some(&bad())),
     ];
-    assert_eq!(board.last().get(), Some(sound()));
+    assert_eq!(board.last().read(), Some(sound()));
     assert_eq!(board.jobs().iter().collect::<Vec<_>>(), [(1, sound())]);
     assert_eq!((queue.len(), queue.get(&1)), (1, Some(sound())));
 }

@@ -3,10 +3,10 @@
 use std::thread;
 
 use mosaik::{
-    Network,
+    Group, Network,
     collections::Map,
     futures::{StreamExt, executor::block_on},
-    groups::{ConsensusConfig, Consistency, Group, GroupKey, Quorum},
+    groups::{ConsensusConfig, Consistency, GroupKey, Quorum},
     streams::{Consumer, Producer},
 };
 use mosaik_tests::{Counter, lone, nodes, secs, unique_name, within};

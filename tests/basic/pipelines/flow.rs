@@ -1,9 +1,10 @@
 //! Order, refusals, ends and the spread over handlers, without faults.
 
 use mosaik::{
-    functions::{CallContext, TraceContext},
+    functions::CallContext,
     groups::Quorum,
     pipelines::{End, SubmitError},
+    trace::TraceContext,
 };
 use mosaik_tests::{
     eventually, secs,

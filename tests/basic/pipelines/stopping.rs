@@ -18,7 +18,7 @@ async fn draining_source_refuses_new_items_and_serves_its_own(nodes: [Network; 4
         drop((handler, pipeline));
     };
     tokio::join!(program, nodes[3].drain());
-    nodes[3].leave().await;
+    nodes[3].clone().shutdown().await;
 
     assert_applied(&members[0], receipts).await;
     assert_eq!(seen.lock().unwrap().len(), 1024);
@@ -30,7 +30,7 @@ async fn shutdown_without_a_drain_waits_for_the_window(nodes: [Network; 4]) {
     let (members, pipeline) = start(&nodes).await;
 
     let receipts = submit(&pipeline, 0..200).await;
-    nodes[3].leave().await;
+    nodes[3].clone().shutdown().await;
 
     assert_applied(&members[0], receipts).await;
 }
@@ -45,7 +45,7 @@ async fn stopping_handlers_run_no_item_twice(nodes: [Network; 7]) {
     eventually(secs(10), "calls", || handlers[0].stats().inflight() > 0).await;
     for node in &nodes[4..6] {
         node.drain().await;
-        node.leave().await;
+        node.clone().shutdown().await;
     }
 
     assert_applied(&members[0], receipts).await;
@@ -92,7 +92,7 @@ async fn nodes_with_all_roles_keep_the_quorum_for_each_other(nodes: [Network; 3]
             });
             let receipt = admit::open(node, &member).submit(seconds).await.unwrap();
             node.drain().await;
-            node.leave().await;
+            node.clone().shutdown().await;
             receipt.await
         });
 

@@ -2,8 +2,8 @@
 
 use mosaik::{
     Network,
+    functions::Preference,
     futures::{FutureExt, StreamExt},
-    streams::Preference,
 };
 use mosaik_tests::{node_log::NodeLog, secs, within};
 use tokio::time::sleep;

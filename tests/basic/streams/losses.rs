@@ -23,7 +23,7 @@ async fn losses_are_logged_with_their_cause_once_a_minute([node]: [Network; 1]) 
     assert_eq!(lines_of(29), 1, "{}", log.lines());
 
     producer.send(30).await.unwrap();
-    node.leave().await;
+    node.clone().shutdown().await;
     assert_eq!(lines_of(1), 2, "the rest is logged at the end: {}", log.lines());
 }
 
@@ -76,7 +76,7 @@ async fn consumer_warns_of_a_producer_that_ends_without_a_goodbye(nodes: [Networ
         assert_eq!(consumer.recv().await, Some(7));
     }
 
-    nodes[0].leave().await;
+    nodes[0].clone().shutdown().await;
     sleep(secs(600)).await;
     assert_eq!(log.count("may have missed"), 0, "{}", log.lines());
 
@@ -93,10 +93,10 @@ async fn member_logs_the_unread_items_of_a_stopped_producer(nodes: [Network; 2])
     for item in 0..10 {
         producer.send(item).await.unwrap();
     }
-    nodes[0].leave().await;
+    nodes[0].clone().shutdown().await;
 
     assert_eq!(member.take(3).count().await, 3);
-    nodes[1].leave().await;
+    nodes[1].clone().shutdown().await;
     assert_eq!(
         (log.count("has given up 7 of"), log.count("has given up")),
         (1, 1),

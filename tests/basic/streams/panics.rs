@@ -6,7 +6,7 @@ use mosaik::{
     Network,
     collections::Map,
     futures::{FutureExt, StreamExt},
-    streams::ChannelConditions,
+    streams::Conditions,
 };
 use mosaik_tests::{eventually, secs, within};
 
@@ -40,7 +40,7 @@ async fn panicking_predicate_admits_no_peer(nodes: [Network; 3]) {
 #[mosaik::network_test(sim, seed = 1)]
 async fn panicking_condition_stays_unmet(nodes: [Network; 2]) {
     let streams = nodes[0].streams();
-    let fails = |_: ChannelConditions| -> ChannelConditions { panic!("on purpose") };
+    let fails = |_: Conditions| -> Conditions { panic!("on purpose") };
     assert!(panics(|| streams.producer::<u64>().online_when(fails).build()));
     assert!(panics(|| streams.consumer::<u64>().online_when(fails).build()));
     let announced = || nodes[0].discovery().me().streams().len();

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use mosaik::{
     Network, PeerId,
+    functions::Preference,
     streams::{
-        Consumer, Preference, Producer,
+        Consumer, Producer,
         consumer::{Event, Gap},
     },
     tag,

@@ -1,14 +1,11 @@
-//! A node's own ticket: issuing, renewal, and the interface for TDX.
+//! A node's own ticket: issuing and renewal.
 
 use std::sync::{Mutex, mpsc};
 
 use mosaik::{
     Network, discovery,
-    tee::{
-        ConfigFs, Endorsements, Evidence, EvidenceError, EvidenceSource, Platform, TeeError,
-        tdx::NetworkTdxExt,
-        tdx::{NetworkTdxError, Tdx, TdxTicket},
-    },
+    tee::{ConfigFs, Endorsements, Evidence, EvidenceError, EvidenceSource, Platform, TeeError},
+    tickets::Tdx,
 };
 use mosaik_tests::{eventually, node_log::NodeLog, secs};
 use simulated_tee::{
@@ -26,27 +23,10 @@ fn is_attested(node: &Network) -> bool {
 #[mosaik::network_test(sim)]
 async fn missing_tee_interface_is_reported(node: Network) {
     node.tee().set_evidence_source(ConfigFs::at("/nowhere"));
-    assert!(!node.tee().available() && !node.tdx().available());
+    assert!(!node.tee().available());
     let error = node.tee().install_own_ticket().await.unwrap_err();
     assert!(matches!(error, TeeError::Evidence(EvidenceError::Unsupported)));
     assert_eq!(Guest::default().host(&node).platform(), Some(Platform::Snp));
-    assert!(matches!(node.tdx().ticket(), Err(NetworkTdxError::TdxUnsupported)));
-}
-
-#[mosaik::network_test(sim)]
-async fn tdx_interface_issues_readable_tickets(node: Network) {
-    Domain::default().host(&node);
-    let tdx = node.tdx();
-    assert_eq!(tdx.mrtd().unwrap(), Domain::default().mrtd.into());
-    let ticket =
-        TdxTicket::try_from(tdx.ticket_with_expiration(Expiration::Never).unwrap()).unwrap();
-    assert_eq!((*ticket.peer_id(), ticket.expiration()), (node.local().id(), Expiration::Never));
-    assert_eq!(ticket.measurements(), tdx.measurements().unwrap());
-    assert!(ticket.is_for_network(node.network_id()) && !ticket.is_for_network(&"another".into()));
-    let past = tdx.ticket_with_expiration(Expiration::At(day(-1)));
-    assert!(matches!(past, Err(NetworkTdxError::ExpirationInThePast)));
-    tdx.install_own_ticket().unwrap();
-    assert!(is_attested(&node));
 }
 
 #[mosaik::network_test(sim)]

@@ -1,8 +1,8 @@
 //! The attacks on AMD SEV-SNP.
 
-use mosaik::tee::{
-    Endorsements,
-    snp::{Snp, SnpTcb},
+use mosaik::{
+    tee::{Endorsements, snp::SnpTcb},
+    tickets::Snp,
 };
 use simulated_tee::{
     Validity,

@@ -1,10 +1,11 @@
 //! The attacks on Intel TDX.
 
-use mosaik::tee::{
-    Endorsements,
-    tdx::{
-        Measurement, MeasurementsCriteria, PlatformSetting, Quote, TcbStatus, Tdx, TdxTicketError,
+use mosaik::{
+    tee::{
+        Endorsements, Measurement,
+        tdx::{MeasurementsCriteria, PlatformSetting, TcbStatus},
     },
+    tickets::Tdx,
 };
 use simulated_tee::{
     Validity,
@@ -132,7 +133,6 @@ fn other_kinds_of_quotes_are_refused() {
     );
     let dice = [0xd8, 0x3d, 0xd2, 0x84, 0x44, 0xa1];
     assert_eq!(with_header(dice), Err("other_platform"));
-    assert_eq!(Quote::parse(&dice.repeat(2000)), Err(TdxTicketError::InvalidFormat));
 }
 
 #[test]

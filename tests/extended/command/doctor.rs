@@ -139,7 +139,7 @@ async fn empty_share_group_is_a_finding_and_a_dry_run_hides_no_handler() {
 
     let validator = DryRun(SharedKey::new("00112233445566778899aabbccddeeff"));
     let handler = nodes[0].functions().handler().with_function_id("echo");
-    let handler = handler.require_caller_ticket(validator);
+    let handler = handler.require_ticket(validator);
     let _handler = handler.serve(async |number: u8, _| Ok::<_, ()>(number)).unwrap();
     let caller = nodes[1].functions().caller::<u8, u8, ()>().with_function_id("echo").build();
     caller.call(1).await.unwrap();

@@ -71,7 +71,7 @@ async fn command_shows_roles_and_guards_their_last_nodes() {
     succeeds(&mut may_stop(&nodes[0])).await;
     succeeds(&mut may_stop(&validators[0])).await;
 
-    validators[0].leave().await;
+    validators[0].clone().shutdown().await;
     let (code, output, _) = outcome(&mut may_stop(&validators[1])).await;
     assert_eq!(code, 1, "{output}");
     assert_has(&output, &["role validator no the node is its last ready one"]);
@@ -79,7 +79,7 @@ async fn command_shows_roles_and_guards_their_last_nodes() {
     assert_eq!(code, 3, "{output}");
     assert_has(&output, &["validator has 1 of 2 nodes ready", "--role validator"]);
 
-    validators[1].leave().await;
+    validators[1].clone().shutdown().await;
     let (code, output, _) = outcome(&mut run("status")).await;
     assert_eq!(code, 3, "{output}");
     assert_has(&output, &["is degraded", "validator has no ready node"]);

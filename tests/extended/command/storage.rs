@@ -3,9 +3,9 @@
 use std::{fs, path::Path};
 
 use mosaik::{
-    Network,
+    Group, Network,
     collections::{CollectionConfig, Map},
-    groups::{Group, GroupKey, Quorum, Storage},
+    groups::{GroupKey, Quorum, Storage},
     primitives::ShortFmtExt,
 };
 use mosaik_tests::{
@@ -244,7 +244,7 @@ async fn status_advises_no_recovery_from_a_reader() {
     let reader = Map::<u8, u8>::reader(&nodes[1], "rates");
     within(secs(60), "the reader", reader.when().online()).await;
 
-    nodes[0].leave().await;
+    nodes[0].clone().shutdown().await;
     within(secs(60), "its outage", reader.when().offline()).await;
     let (_, status, _) = outcome(&mut observing(&name, &nodes[1], "status")).await;
     assert_has(&status, &["only readers have a copy"]);

@@ -3,9 +3,9 @@
 use std::{fs, path::Path};
 
 use mosaik::{
-    Network,
+    Group, Network,
     collections::{Map, Set},
-    groups::{FailureCause, Group, GroupKey, Quorum, Storage, StorageError},
+    groups::{FailureCause, GroupKey, Quorum, Storage, StorageError},
     testing::Simulation,
 };
 use mosaik_tests::{Counter, node_log::NodeLog, private_dir, secs, within};

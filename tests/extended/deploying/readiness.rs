@@ -2,7 +2,7 @@
 
 use mosaik::{
     Network,
-    collections::{CollectionConfig, CollectionWriter, Map},
+    collections::{CollectionConfig, Map},
     futures::future::join_all,
     groups::{GroupKey, Quorum},
     testing::{Faults, LinkQuality},

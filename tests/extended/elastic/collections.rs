@@ -225,9 +225,9 @@ async fn transaction_is_replayed_whole_or_listed(nodes: [Network; 3]) {
     many.list().push_back(7).await.unwrap();
     let moves = few.transaction(|tx| Ok((tx.map().remove(&1), tx.set().insert(1))));
     moves.await.unwrap();
-    let clears = few.transaction(|tx| Ok((tx.map().clear(), tx.cell().write(0))));
+    let clears = few.transaction(|tx| Ok((tx.map().clear(), tx.cell().set(0))));
     clears.await.unwrap();
-    let pops = few.transaction(|tx| Ok((tx.list().remove(0), tx.once().write(0))));
+    let pops = few.transaction(|tx| Ok((tx.list().remove(0), tx.once().set(0))));
     pops.await.unwrap();
     let changes_nothing = few.transaction(|tx| Ok((tx.map().remove(&2), ())));
     changes_nothing.await.unwrap();

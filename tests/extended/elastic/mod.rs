@@ -8,11 +8,9 @@ mod reforming;
 mod replay;
 
 use mosaik::{
-    Network,
+    Group, Network,
     futures::future::join_all,
-    groups::{
-        ChangedCommand, DroppedCalls, Group, GroupBuilder, GroupEvent, GroupKey, OnRivals, Quorum,
-    },
+    groups::{ChangedCommand, DroppedCalls, GroupBuilder, GroupEvent, GroupKey, OnRivals, Quorum},
 };
 use mosaik_tests::{Counter, eventually, execute_with_retry, secs, within};
 use tokio::{sync::broadcast::Receiver, time::sleep};

@@ -2,8 +2,7 @@
 
 use mosaik::{
     Network,
-    collections::{CollectionConfig, CollectionWriter, Map},
-    declare,
+    collections::{CollectionConfig, Map},
     discovery::PeerInfo,
     groups::{ConsensusConfig, GroupConfig, GroupKey, JoinError, OnRivals, Quorum, Storage},
     streams::producer::{BuilderError, OnLag, SendError},
@@ -20,9 +19,14 @@ fn has_label(label: &'static str) -> impl Fn(&PeerInfo) -> bool {
     move |peer| peer.label(label).is_some()
 }
 
-declare::stream!(Private = u8, "guards.bytes", require_ticket: staff());
-declare::stream!(East = u8, "guards.bytes", require: has_label("east"));
-declare::stream!(West = u8, "guards.bytes", require: has_label("west"));
+#[mosaik::stream("guards.bytes", datum = u8, require_ticket = staff())]
+struct Private;
+
+#[mosaik::stream("guards.bytes", datum = u8, require = has_label("east"))]
+struct East;
+
+#[mosaik::stream("guards.bytes", datum = u8, require = has_label("west"))]
+struct West;
 
 #[mosaik::network_test(sim)]
 async fn second_producer_fails_if_the_first_lacks_its_requirements(node: Network) {

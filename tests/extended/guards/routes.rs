@@ -2,19 +2,15 @@
 
 use futures::{FutureExt, future::LocalBoxFuture};
 use mosaik::{
-    Network,
-    collections::{
-        CollectionConfig, CollectionDef, CollectionReader, CollectionWriter, ConnectStruct, Map,
-    },
-    declare,
+    Group, Network,
+    collections::{ConnectStruct, Map},
     discovery::PeerInfo,
-    functions::{Caller, FunctionCaller, FunctionHandler},
-    groups::{Client, Connect, Group, StateMachine},
-    streams::{Consumer, Preference, Producer},
+    functions::{Caller, Preference},
+    groups::{Client, Connect, StateMachine},
+    streams::{Consumer, Producer},
     tag,
     testing::simulate,
     tickets::TrustZone,
-    unique_id,
 };
 use mosaik_tests::secs;
 use serde::{Serialize, de::DeserializeOwned};
@@ -47,11 +43,20 @@ item_types! {
 #[mosaik::stream("guards.second", datum = u8, require_ticket = staff())]
 struct SecondName;
 
-declare::stream!(Alias = Ticketed);
-declare::stream!(BytesFromStaff = u8, "guards.bytes", producer require_ticket: staff());
-declare::stream!(BytesToStaff = u8, "guards.bytes", consumer require_ticket: staff());
-declare::stream!(TaggedBytes = u8, "guards.bytes", require: is_staff);
-declare::stream!(ZonedBytes = u8, "guards.bytes", zone: "staff");
+#[mosaik::stream(datum = Ticketed, id = <Ticketed as mosaik::Datum>::derived_stream_id())]
+struct Alias;
+
+#[mosaik::stream("guards.bytes", datum = u8, producer(require_ticket = staff()))]
+struct BytesFromStaff;
+
+#[mosaik::stream("guards.bytes", datum = u8, consumer(require_ticket = staff()))]
+struct BytesToStaff;
+
+#[mosaik::stream("guards.bytes", datum = u8, require = is_staff)]
+struct TaggedBytes;
+
+#[mosaik::stream("guards.bytes", datum = u8, zone = "staff")]
+struct ZonedBytes;
 
 #[mosaik::function("guards.call", require_ticket = staff())]
 async fn ticketed() {}
@@ -74,15 +79,8 @@ async fn by_tagged() {}
 #[mosaik::function("guards.call", zone = "staff")]
 async fn zoned() {}
 
-declare::function!(AmongStaff = () -> (), "guards.call", require_ticket: staff());
-declare::function!(ByStaff = () -> (), "guards.call", handler require_ticket: staff());
-declare::function!(ForStaff = () -> (), "guards.call", caller require_ticket: staff());
-
 mosaik::collection!(TicketedMap = Map<u8, u8>, "guards.map", require_ticket: staff());
 mosaik::collection!(ZonedMap = Map<u8, u8>, "guards.map", zone: "staff");
-
-const DEFINED: CollectionDef<Map<u8, u8>> = CollectionDef::new(unique_id!("guards.map"))
-    .with_config(|| CollectionConfig::default().require_ticket(staff()));
 
 #[mosaik::replicated("guards.struct", require_ticket = staff())]
 struct TicketedStruct {
@@ -122,15 +120,6 @@ async fn until(mut holds: impl AsyncFnMut() -> bool) {
     while !holds().await {
         sleep(secs(1)).await;
     }
-}
-
-async fn call<F>(server: &Network, user: &Network)
-where
-    F: FunctionHandler<Req = (), Res = (), Err = ()> + FunctionCaller<Caller = Caller<(), ()>>,
-{
-    let _handler = F::handler(server, async |(), _| Ok(())).unwrap();
-    let caller = F::caller(user);
-    until(async || caller.call(()).await.is_ok()).await;
 }
 
 async fn bond<M: StateMachine>(one: &Group<M>, other: &Group<M>) {
@@ -263,14 +252,6 @@ fn each_declaration_holds_on_each_route() {
         ]
     }
     table! {
-        TicketedMap: BOTH => |server, user| [
-            {
-                let client = DEFINED.client(user);
-                share(&D::writer(server), async || client.get(&1).await.ok()?).await;
-            },
-        ]
-    }
-    table! {
         TicketedStruct: BOTH, ZonedStruct: BOTH => |server, user| [
             {
                 let writer = D::writer(user);
@@ -292,9 +273,12 @@ fn each_declaration_holds_on_each_route() {
 fn function_checks_both_sides_unless_it_names_one() {
     table! {
         ticketed: BOTH, tagged: BOTH, zoned: BOTH,
-        for_staff: USER, for_tagged: USER, by_staff: SERVER, by_tagged: SERVER,
-        AmongStaff: BOTH, ByStaff: SERVER, ForStaff: USER => |server, user| [
-            call::<D>(server, user).await,
+        for_staff: USER, for_tagged: USER, by_staff: SERVER, by_tagged: SERVER => |server, user| [
+            {
+                let _handler = D::serve(server).unwrap();
+                let caller = D::caller(user);
+                until(async || caller.call(()).await.is_ok()).await;
+            },
         ]
     }
     table! {

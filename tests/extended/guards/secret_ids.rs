@@ -1,8 +1,8 @@
 //! A collection's id that is given as such stays on its node.
 
 use mosaik::{
-    Network,
-    collections::{CollectionConfig, CollectionWriter, Map, Set, StoreId},
+    Network, UniqueId,
+    collections::{CollectionConfig, Map, Set},
     groups::GroupKey,
     inspect::{EntryQuery, InspectError, InspectRefusal},
     network::RotatedKeys,
@@ -47,7 +47,7 @@ async fn id_is_in_no_report_or_log_and_is_needed_to_read(nodes: [Network; 2]) {
         let read = inspector.collection(peer, group, &query).await.unwrap().read().await;
         assert!(matches!(read, Err(InspectError::Refused(InspectRefusal::WrongKey))), "{read:?}");
 
-        query.store_id = Some(StoreId::from(ID));
+        query.store_id = Some(UniqueId::from(ID));
         inspector.collection(peer, group, &query).await.unwrap().read().await.unwrap();
     }
 }

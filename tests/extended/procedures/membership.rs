@@ -4,9 +4,9 @@ use std::fs;
 
 use futures::FutureExt;
 use mosaik::{
-    Network,
-    collections::{CollectionConfig, Map, StoreId},
-    groups::{Group, KeptResponses, OperateError, Quorum, Storage},
+    Group, Network, UniqueId,
+    collections::{CollectionConfig, Map},
+    groups::{KeptResponses, OperateError, Quorum, Storage},
     network::RotatedKeys,
     testing::{DiskCondition, DiskFaults, Faults, reconfigure},
 };
@@ -30,7 +30,7 @@ async fn scrub_names_removed_members_until_they_return_or_are_evicted(mut nodes:
     let learners = [3, 4].map(|node| nodes[node].local().id());
     for node in [3, 4] {
         let _learner = join(&nodes[node..=node]).await;
-        nodes[node].leave().await;
+        nodes[node].clone().shutdown().await;
         sleep(secs(30)).await;
     }
 
@@ -104,7 +104,7 @@ async fn stored_group_does_not_yield_to_the_longer_log_of_an_empty_node(mut node
     let stored = with_quorum(&nodes[0], 1);
     within(secs(60), "the ledger", stored.when().online()).await;
     stored.once(7).pay(7).await.unwrap();
-    nodes[0].leave().await;
+    nodes[0].clone().shutdown().await;
 
     let founded = with_quorum(&nodes[1], 1);
     within(secs(60), "another ledger", founded.when().online()).await;
@@ -158,7 +158,7 @@ fn has_missed_rotation(node: &Network) -> bool {
 /// why that node is unready.
 async fn check_missed_rotation(
     nodes: &mut [Network; 5],
-    id: StoreId,
+    id: UniqueId,
     both_keys: RotatedKeys,
 ) -> String {
     let open = |node: &Network| Map::<u8, u8>::new(node, id);
@@ -168,7 +168,7 @@ async fn check_missed_rotation(
         assert_eq!(map.get(&0), Some(0), "node {node}");
         assert_eq!(has_missed_rotation(&nodes[node]), node == forgotten, "node {node}");
     }
-    nodes[forgotten].leave().await;
+    nodes[forgotten].clone().shutdown().await;
 
     nodes.restart(4).await;
     let late = open(&nodes[4]);
@@ -178,7 +178,7 @@ async fn check_missed_rotation(
 
 #[mosaik::network_test(sim, seed = 1)]
 async fn writers_with_the_original_key_neither_lead_nor_fork(mut nodes: [Network; 5]) {
-    let secret_id = StoreId::from_bytes([7; 32]);
+    let secret_id = UniqueId::from_bytes([7; 32]);
     let both_keys = RotatedKeys::new("new").with_original();
     let reason = check_missed_rotation(&mut nodes, secret_id, both_keys).await;
     assert!(reason.contains("missed a rotation"), "{reason}");
@@ -186,7 +186,7 @@ async fn writers_with_the_original_key_neither_lead_nor_fork(mut nodes: [Network
 
 #[mosaik::network_test(sim, seed = 1)]
 async fn writers_with_only_the_public_name_neither_lead_nor_fork(mut nodes: [Network; 5]) {
-    let id = StoreId::from("bank.rates");
+    let id = UniqueId::from("bank.rates");
     let both_keys = RotatedKeys::new("new").with_original();
     let reason = check_missed_rotation(&mut nodes, id, both_keys).await;
     assert!(reason.contains("missed a rotation"), "{reason}");
@@ -194,7 +194,7 @@ async fn writers_with_only_the_public_name_neither_lead_nor_fork(mut nodes: [Net
 
 #[mosaik::network_test(sim, seed = 1)]
 async fn writers_with_an_earlier_rotated_key_neither_lead_nor_fork(mut nodes: [Network; 5]) {
-    let id = StoreId::from("bank.rates");
+    let id = UniqueId::from("bank.rates");
     let name = short_id(&Map::new(&nodes[0], id));
     for node in 0..5 {
         let keys = RotatedKeys::new("old");

@@ -1,9 +1,9 @@
 //! The edge cases of the procedures, on simulated nodes.
 
 use mosaik::{
-    Network,
+    Group, Network,
     collections::Map,
-    groups::{CommandError, Connect, Group, GroupKey, KeptResponses, OnceError, RequestRefusal},
+    groups::{CommandError, Connect, GroupKey, KeptResponses, OnceError, RequestRefusal},
     network::RotatedKeys,
     testing::reconfigure,
     tickets::DryRun,
@@ -236,7 +236,7 @@ async fn old_members_that_return_do_not_undo_a_restore(mut nodes: [Network; 6]) 
         old[0].once(id).pay(id).await.unwrap();
     }
     for node in &nodes[..3] {
-        node.leave().await;
+        node.clone().shutdown().await;
     }
     let restored = join(&nodes[3..]).await;
     restored[0].restore(&backup[..]).await.unwrap();
@@ -248,7 +248,7 @@ async fn old_members_that_return_do_not_undo_a_restore(mut nodes: [Network; 6]) 
     sleep(secs(60)).await;
     assert_eq!(old[0].read(|it| it.payments.len()), 21);
     for node in &nodes[..3] {
-        node.leave().await;
+        node.clone().shutdown().await;
     }
     for member in &restored {
         assert_eq!(member.read(|it| it.payments.clone()), [1, 2]);

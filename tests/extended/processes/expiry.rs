@@ -2,7 +2,7 @@
 
 use mosaik::{
     Bytes,
-    collections::{MapReader, Version},
+    collections::{Map, Version},
     groups::{Index, Quorum},
 };
 use mosaik_extended_tests::map_node::{Entries, ID, config};
@@ -15,7 +15,7 @@ fn run_command(writer: &mut NodeProcess, what: &str) -> Version {
     Version(Index(writer.line().parse().expect("a version")))
 }
 
-fn has(map: &MapReader<String, Bytes>, key: &str) -> bool {
+fn has(map: &Map<String, Bytes, false>, key: &str) -> bool {
     map.contains_key(&key.to_owned())
 }
 

@@ -3,9 +3,9 @@
 use std::{cell::RefCell, collections::VecDeque, time::Duration};
 
 use mosaik::{
-    Network, PeerId,
+    Group, Network, PeerId,
     discovery::{Config, NodeTicket},
-    groups::{CommandError, ConsensusConfig, Consistency, Group, GroupKey, Quorum},
+    groups::{CommandError, ConsensusConfig, Consistency, GroupKey, Quorum},
 };
 use mosaik_tests::{Counter, NodeProcess, eventually, lone, secs, unique_name, within};
 use tokio::{task::JoinSet, time::Instant};

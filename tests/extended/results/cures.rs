@@ -3,8 +3,8 @@
 use std::{collections::HashSet, sync::atomic::Ordering::Relaxed};
 
 use mosaik::{
-    Bytes, Network, UniqueId,
-    groups::{ApplyContext, Group, GroupEvent, StateMachine, decode_state, encode_state},
+    Bytes, Group, Network, UniqueId,
+    groups::{ApplyContext, GroupEvent, StateMachine, decode_state, encode_state},
     primitives::encoding::{DecodeError, EncodeError},
     private::DeliberateFault,
     testing::Deployments,

@@ -4,10 +4,9 @@
 use std::time::Duration;
 
 use mosaik::{
-    Bytes, Digest, Network, UniqueId,
+    Bytes, Digest, Group, Network, UniqueId,
     groups::{
-        ApplyContext, Group, GroupKey, Quorum, StateMachine, decode_state, digest_state,
-        encode_state,
+        ApplyContext, GroupKey, Quorum, StateMachine, decode_state, digest_state, encode_state,
     },
     primitives::encoding::{DecodeError, EncodeError},
 };

@@ -1,8 +1,8 @@
 //! An elastic group on disk that loses its only confirmed member during a rollout.
 
 use mosaik::{
-    Network,
-    groups::{Consistency::Strong, Group, GroupKey, Quorum},
+    Group, Network,
+    groups::{Consistency::Strong, GroupKey, Quorum},
     testing::{Deployments, Faults},
 };
 use mosaik_tests::{Counter, eventually, secs, within};

@@ -17,9 +17,9 @@ use std::{
 };
 
 use mosaik::{
-    Network,
+    Group, Network,
     futures::future::join_all,
-    groups::{ApplyContext, Group, GroupEvent, GroupKey, Index, Outbox, Quorum, StateMachine},
+    groups::{ApplyContext, GroupEvent, GroupKey, Index, Outbox, Quorum, StateMachine},
     private::groups::GroupStateImplBlock,
     testing::Deployments,
 };
@@ -104,7 +104,7 @@ async fn deploy_all<M: GroupStateImplBlock + Default>(
     nodes: &mut [Network],
     build: &str,
 ) -> Vec<M::Handle> {
-    join_all(nodes.iter().map(Network::leave)).await;
+    join_all(nodes.iter().map(|node| node.clone().shutdown())).await;
     let mut members = Vec::new();
     for node in 0..nodes.len() {
         members.push(deploy::<M>(nodes, node, build).await);

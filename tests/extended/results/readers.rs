@@ -57,7 +57,7 @@ async fn twenty_readers_come_and_go_without_changing_the_voters(mut nodes: [Netw
     for (node, total) in (3..23).zip(2..) {
         match node % 2 {
             0 => nodes.crash(node),
-            _ => nodes[node].leave().await,
+            _ => nodes[node].clone().shutdown().await,
         }
         assert_eq!(within(secs(1), "a command", members[0].add(1)).await.unwrap(), total);
         assert_eq!(membership(&nodes[0]).await.0, voters);

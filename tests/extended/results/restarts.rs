@@ -104,7 +104,7 @@ async fn state_that_cannot_be_restored_restarts_from_its_log(mut nodes: [Network
         ready(&nodes).await;
         assert_eq!(*list.execute(7).await.unwrap(), count);
         assert!(JsonList::restore(&list.read(JsonList::snapshot).unwrap()).is_err());
-        nodes[0].leave().await;
+        nodes[0].clone().shutdown().await;
         nodes.restart(0).await;
     }
 }

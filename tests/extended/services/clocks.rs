@@ -239,7 +239,7 @@ async fn reset_time_lasts_across_a_restart_and_a_restore(mut nodes: [Network; 3]
     let mut backup = Vec::new();
     follower.backup(&mut backup).await.unwrap();
 
-    nodes[0].leave().await;
+    nodes[0].clone().shutdown().await;
     (0..3).for_each(|node| nodes.crash(node));
     for node in 0..3 {
         nodes.restart(node).await;

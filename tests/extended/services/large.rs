@@ -215,7 +215,7 @@ async fn panic_is_undone_in_a_state_with_a_lock_that_is_too_large_to_probe(
     let bank = HugeBank::join(&nodes[0], key());
     within(bank.when().online()).await;
     bank.grow().await.unwrap();
-    nodes[0].leave().await;
+    nodes[0].clone().shutdown().await;
 
     nodes.restart(0).await;
     let bank = HugeBank::join(&nodes[0], key());

@@ -178,7 +178,7 @@ async fn transaction_of_a_revoked_holder_is_aborted(nodes: [Network; 4]) {
         let token = guard.token();
         writers[0].transaction(move |tx| {
             tx.require(tx.authors().holds(&key(), token), "the lock is lost")?;
-            tx.text().write(text.into());
+            tx.text().set(text.into());
             Ok(())
         })
     };
@@ -187,7 +187,7 @@ async fn transaction_of_a_revoked_holder_is_aborted(nodes: [Network; 4]) {
     assert!(guard.is_held(), "it does not know yet");
     assert_eq!(within(write("late")).await, Err(TxError::Aborted("the lock is lost".into())));
     within(guard.lost()).await;
-    assert_eq!(writers[1].text().get().as_deref(), Some("draft"));
+    assert_eq!(writers[1].text().read().as_deref(), Some("draft"));
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]

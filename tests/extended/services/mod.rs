@@ -28,9 +28,9 @@ mod upgrades;
 use std::time::Duration;
 
 use mosaik::{
-    Network, PeerId,
+    Group, Network, PeerId,
     collections::When,
-    groups::{ApplyContext, CommandError, Group, GroupKey, Outbox, StateMachine},
+    groups::{ApplyContext, CommandError, GroupKey, Outbox, StateMachine},
 };
 use tokio::time::{sleep, timeout};
 

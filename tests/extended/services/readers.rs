@@ -2,9 +2,8 @@
 
 use futures::{FutureExt, StreamExt, future::join_all};
 use mosaik::{
-    Bytes, Network,
+    Bytes, GroupId, Network,
     collections::{CollectionConfig, CollectionEvent, CollectionEvents, Map, Topic, Vec as List},
-    groups::GroupId,
     inspect::{MemberRole, Survey},
     testing::LinkQuality,
     tickets::{Expiration, SharedKey, TrustZone},

@@ -121,7 +121,7 @@ async fn migration_keeps_offsets_and_cursors(mut nodes: [Network; 3]) {
     let mut migrated = Vec::new();
     for node in 0..2 {
         nodes.restart(node).await;
-        migrated.push(<Texts as mosaik::collections::CollectionWriter>::writer(&nodes[node]));
+        migrated.push(Texts::writer(&nodes[node]));
         pass(15).await;
     }
     let item = within(migrated[0].subscribe("mailer").next()).await.unwrap().unwrap();

@@ -8,7 +8,7 @@ use std::{fs, time::Duration};
 use anyhow::{Context, bail};
 use mosaik::{
     Bytes, Network,
-    collections::{CollectionConfig, Map, MapReader, MapWriter, Version},
+    collections::{CollectionConfig, Map, Version},
     discovery::NodeTicket,
     groups::{Index, Quorum},
 };
@@ -55,7 +55,7 @@ pub async fn serve_commands(network: &Network, quorum: Quorum) -> anyhow::Result
                 reader = Some(map);
             }
             (["reach", version], _) => {
-                let reader: &MapReader<_, _> = reader.as_ref().context("it does not read")?;
+                let reader: &Map<_, _, false> = reader.as_ref().context("it does not read")?;
                 reader.when().reaches(Version(Index(version.parse()?))).await;
                 println!("{}", reader.len());
             }
@@ -74,7 +74,7 @@ pub async fn serve_commands(network: &Network, quorum: Quorum) -> anyhow::Result
     Ok(())
 }
 
-async fn change(map: &MapWriter<String, Bytes>, words: &[&str]) -> anyhow::Result<Version> {
+async fn change(map: &Map<String, Bytes>, words: &[&str]) -> anyhow::Result<Version> {
     let value = || Bytes::from_static(b"value");
     Ok(match *words {
         ["fill", count, bytes] => {

@@ -77,7 +77,7 @@ fn write_the_layouts() {
             if layout == 9 {
                 assert!(till.scrub(KeptResponses::Keep).await.unwrap().pending.is_empty());
             }
-            nodes[0].leave().await;
+            nodes[0].clone().shutdown().await;
             copy(&disks.store(0), &stored(layout));
         });
     }
@@ -123,7 +123,7 @@ fn write_the_lists() {
             sleep(MINUTE).await;
         }
 
-        node.leave().await;
+        node.clone().shutdown().await;
         copy(&disks.store(0), &stored("lists"));
     });
 }

@@ -1,6 +1,9 @@
 //! Stored states of an earlier `version`.
 
-use mosaik::groups::{BackupError, Group, JoinError, StateMachine, StorageError};
+use mosaik::{
+    Group,
+    groups::{BackupError, JoinError, StateMachine, StorageError},
+};
 use mosaik_tests::{eventually, secs, within};
 use tokio::time::sleep;
 

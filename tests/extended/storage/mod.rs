@@ -6,9 +6,9 @@ use std::{
 };
 
 use mosaik::{
-    Network,
+    Group, Network,
     futures::future::join_all,
-    groups::{Group, GroupBuilder, GroupKey, Quorum, Storage},
+    groups::{GroupBuilder, GroupKey, Quorum, Storage},
     testing::{Faults, Simulation, simulate},
 };
 use mosaik_tests::{Counter, execute_with_retry, private_dir, secs, trace, within};

@@ -3,10 +3,9 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use mosaik::{
-    Bytes, UniqueId,
+    Bytes, Group, UniqueId,
     groups::{
-        ApplyContext, Group, OnRivals, OperateError, Quorum, StateMachine, decode_state,
-        encode_state,
+        ApplyContext, OnRivals, OperateError, Quorum, StateMachine, decode_state, encode_state,
     },
     primitives::encoding::{DecodeError, EncodeError},
     testing::{Faults, LinkQuality},

@@ -7,10 +7,10 @@ use std::{
 };
 
 use mosaik::{
-    Network,
+    Group, Network,
     collections::{Map, WorkQueue},
     groups::{
-        ConsensusConfig, Consistency, Group, GroupEvent, JoinError, MembershipReason, Storage,
+        ConsensusConfig, Consistency, GroupEvent, JoinError, MembershipReason, Storage,
         StorageError,
     },
     testing::Faults,

@@ -3,9 +3,9 @@
 use std::{io::ErrorKind, time::Duration};
 
 use mosaik::{
-    Network,
+    Group, Network,
     futures::future::join_all,
-    groups::{CommandError, Group, GroupEvent, Quorum, StorageError},
+    groups::{CommandError, GroupEvent, Quorum, StorageError},
     private::DeliberateFault,
     testing::{DiskCondition, DiskFaults, Faults, Simulation, simulate},
 };

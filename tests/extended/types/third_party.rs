@@ -103,7 +103,7 @@ async fn each_type_is_sent_stored_and_restored(mut nodes: [Network; 3]) {
             assert_eq!(rows.add(row()).await.unwrap(), row());
             cell.write(row()).await.unwrap();
         }
-        assert_eq!((rows.read(|it| it.0.clone()), cell.get()), (vec![row()], Some(row())));
+        assert_eq!((rows.read(|it| it.0.clone()), cell.read()), (vec![row()], Some(row())));
         nodes[0].drain().await;
         nodes.restart(0).await;
     }

@@ -1,11 +1,11 @@
 //! Groups whose members run different versions of their types.
 
 use mosaik::{
-    Network,
+    Group, Network,
     collections::Cell,
     groups::{
-        CommandError, Config, Group, GroupEvent, GroupKey, HoldReason, OnRivals, OperateError,
-        Quorum, StateMachine, Upgrade,
+        CommandError, Config, GroupEvent, GroupKey, HoldReason, OnRivals, OperateError, Quorum,
+        StateMachine, Upgrade,
     },
     testing::{Faults, simulate},
 };

@@ -365,8 +365,11 @@ fn struct_and_collection_migrate_from_the_locked_types() {
     assert_change(&list!([Wide]), &list!([Narrow]), Refused("version 1"));
 }
 
-mosaik::declare::stream!(Prices = u64, "prices");
-mosaik::declare::stream!(Quotes = u64, "quotes");
+#[mosaik::stream("prices", datum = u64)]
+struct Prices;
+
+#[mosaik::stream("quotes", datum = u64)]
+struct Quotes;
 
 #[test]
 fn declarations_come_and_go_but_keep_their_ids() {
@@ -377,11 +380,15 @@ fn declarations_come_and_go_but_keep_their_ids() {
 
     let [first, second] = [
         {
-            mosaik::declare::stream!(Rates = u64, mosaik::unique_id!("first"));
+            #[mosaik::stream(datum = u64, id = mosaik::unique_id!("first"))]
+            struct Rates;
+
             list!([Rates])
         },
         {
-            mosaik::declare::stream!(Rates = u64, mosaik::unique_id!("second"));
+            #[mosaik::stream(datum = u64, id = mosaik::unique_id!("second"))]
+            struct Rates;
+
             list!([Rates])
         },
     ];
@@ -390,8 +397,12 @@ fn declarations_come_and_go_but_keep_their_ids() {
 
 #[test]
 fn list_may_repeat_a_declaration_but_not_contradict_it() {
-    mosaik::declare::stream!(consumer PricesIn = u64, "prices");
-    mosaik::declare::stream!(Texts = String, "prices");
+    #[mosaik::stream("prices", datum = u64, only = "consumer")]
+    struct PricesIn;
+
+    #[mosaik::stream("prices", datum = String)]
+    struct Texts;
+
     assert_eq!(Lock::of(&list!([Prices, PricesIn])).text(), Lock::of(&list!([Prices])).text());
     let message = Lock::missing().run(&list!([Prices, Texts]), "force").unwrap_err();
     assert!(message.contains("listed twice"), "{message}");
@@ -413,13 +424,17 @@ fn generic_declarations_and_second_names_are_listed() {
         fn declaration() {}
     }
 
-    mosaik::declare::stream!(Numbers = u8);
-    mosaik::declare::function!(Double = u8 -> u16);
-    mosaik::collection!(Any<C: mosaik::collections::CollectionFromDef> = C, "any");
-    let list = list!([Batch<u8>, Batch<u16>, Latest, Numbers, Double, Any<Set<u8>>]);
+    #[mosaik::stream(datum = u8, id = <u8 as mosaik::Datum>::derived_stream_id())]
+    struct Numbers;
+
+    #[mosaik::function(id = std::any::type_name::<(double, u8, u16)>())]
+    async fn double(request: u8) -> u16;
+
+    mosaik::collection!(Any<T: mosaik::collections::Key> = Set<T>, "any");
+    let list = list!([Batch<u8>, Batch<u16>, Latest, Numbers, double, Any<u8>]);
     let text = Lock::of(&list).text();
     let titles: Vec<_> = text.lines().filter(|line| line.ends_with('"')).collect();
-    let expected = r#"function "Double" set "any" stream "batches" stream "batches" stream "latest" stream "u8""#;
+    let expected = r#"function "double" set "any" stream "Numbers" stream "batches" stream "batches" stream "latest""#;
     assert_eq!(titles.join(" "), expected);
 }
 
@@ -440,7 +455,9 @@ fn stream_without_a_schema_is_not_taken_for_checked() {
         }
     }
 
-    mosaik::declare::stream!(Named = Opaque, "opaque");
+    #[mosaik::stream("opaque", datum = Opaque)]
+    struct Named;
+
     for list in [list!([Opaque]), list!([Named])] {
         assert!(Lock::missing().run(&list, "1").unwrap_err().contains("have no schema"));
     }
@@ -523,7 +540,9 @@ fn file_is_sorted_and_readable() {
         motd: String,
     }
     mosaik::collection!(Jobs = mosaik::collections::WorkQueue<u8>, mosaik::UniqueId::zero());
-    mosaik::declare::function!(Root = i64 -> Result<f64, String>, "root");
+    #[mosaik::function("root")]
+    async fn root(request: i64) -> Result<f64, String>;
+
     let expected = r#"# The types that nodes exchange, for `mosaik::testing::assert_compatible!`.
 # To update this file, run that test with MOSAIK_UPDATE_LOCK=1.
 format 1
@@ -587,7 +606,7 @@ work queue "Jobs"
   value: u8
 "#;
     assert_eq!(
-        Lock::of(&list!([World, Jobs, forms::Forms as stream, Root, Till])).text(),
+        Lock::of(&list!([World, Jobs, forms::Forms as stream, root, Till])).text(),
         expected
     );
 }

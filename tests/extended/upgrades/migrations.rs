@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use mosaik::{
     Network,
-    collections::{CollectionConfig, CollectionWriter, Map, Set},
+    collections::{CollectionConfig, Map, Set},
     groups::Quorum,
     testing::Faults,
 };

@@ -7,7 +7,7 @@ use mosaik::{
     groups::{BackupError, Configure, Consistency, GroupKey, KeptResponses, Quorum, Storage},
     inspect::{InspectError, InspectRefusal},
     network::{Error as NetworkError, NetworkBuilder},
-    tee::{TeeError, tdx::NetworkTdxExt},
+    tee::TeeError,
     testing::{DiskFaults, Faults, Simulation, simulate},
     tickets::Expiration,
 };
@@ -335,11 +335,10 @@ fn confidential_node_serves_no_console_and_only_another_refuses_to_attest_a_last
             let tee = Domain::default().host(&node);
             assert!(matches!(tee.install_own_ticket().await, Err(TeeError::StoredKey)));
             assert!(matches!(tee.ticket().await, Err(TeeError::StoredKey)));
-            assert!(node.tdx().ticket().is_err() && node.tdx().install_own_ticket().is_err());
             assert!(node.discovery().me().tickets().is_empty());
 
             tee.attest_stored_key().install_own_ticket().await.unwrap();
-            node.tdx().ticket().unwrap();
+            node.tee().ticket().await.unwrap();
         }
     });
 }

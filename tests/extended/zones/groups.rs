@@ -1,7 +1,7 @@
 //! Groups and collections in a zone.
 
 use mosaik::{
-    collections::{CollectionConfig, CollectionWriter, Error, Map, WorkQueue},
+    collections::{CollectionConfig, Error, Map, WorkQueue},
     groups::{GroupKey, Quorum},
     tee::Endorsements,
     tickets::Expiration,

@@ -13,7 +13,8 @@ struct Card(Secret);
 #[derive(Debug, PartialEq)]
 struct Note(u8);
 
-mosaik::declare::stream!(Lengths = Sealed<usize>, "zones.lengths", zone: "billing");
+#[mosaik::stream("zones.lengths", datum = Sealed<usize>, zone = "billing")]
+struct Lengths;
 
 #[mosaik::network_test(sim)]
 async fn three_hop_zone_leaks_nothing_to_an_outsider(hops: [Network; 3], outsider: Network) {

@@ -4,9 +4,9 @@ use ciborium::value::Value;
 use coset::{
     CborSerializable, CoseKeyBuilder, CoseSign1Builder, HeaderBuilder, TaggedCborSerializable, iana,
 };
-use mosaik::tee::{
-    Platform,
-    cca::{Cca, RealmMeasurement},
+use mosaik::{
+    tee::{Platform, cca::RealmMeasurement},
+    tickets::Cca,
 };
 use rsa::sha2::{Digest, Sha256};
 

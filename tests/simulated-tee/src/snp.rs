@@ -2,9 +2,9 @@
 
 use std::sync::LazyLock;
 
-use mosaik::tee::{
-    Platform,
-    snp::{Snp, SnpTcb},
+use mosaik::{
+    tee::{Platform, snp::SnpTcb},
+    tickets::Snp,
 };
 use x509_cert::{der::oid::ObjectIdentifier, ext::Extension};
 

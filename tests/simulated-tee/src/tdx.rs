@@ -3,7 +3,10 @@
 use std::sync::LazyLock;
 
 use mosaik::jiff::Timestamp;
-use mosaik::tee::{Endorsements, Platform, tdx::Tdx};
+use mosaik::{
+    tee::{Endorsements, Platform},
+    tickets::Tdx,
+};
 use serde_json::json;
 use x509_cert::der::{
     Encode,

@@ -71,7 +71,13 @@ impl State {
     pub fn fmt(&self) {}
 }
 
-::m0saik::declare::stream!(pub producer = u8, "hostile.declared", online_when: |network| network);
+#[::m0saik::stream(
+    "hostile.declared",
+    datum = u8,
+    online_when = |network| network,
+    crate = ::m0saik
+)]
+pub struct producer;
 
 /// Primitive types can be shadowed, too. serde's derives do not survive that, ours must.
 pub mod primitives {

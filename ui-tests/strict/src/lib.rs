@@ -74,20 +74,24 @@ impl Own {
     }
 }
 
-::m0saik::declare::stream!(
-    /// Declared apart from its type.
-    pub Positions = Position, "positions",
-    require: |peer| peer.tags().is_empty(),
-    consumer require: |peer| !peer.tags().contains(&TAG),
-    producer online_when: |c| c.minimum_of(2),
-    buffer_size: 16,
-    max_consumers: 8,
-);
+/// Declared apart from its type.
+#[::m0saik::stream(
+    "positions",
+    datum = Position,
+    require = |peer| peer.tags().is_empty(),
+    buffer = 16,
+    max_consumers = 8,
+    consumer(require = |peer| !peer.tags().contains(&TAG)),
+    producer(online_when = |c| c.minimum_of(2)),
+    crate = ::m0saik
+)]
+#[derive(::std::fmt::Debug)]
+pub struct Positions;
 
-::m0saik::declare::stream!(
-    /// One side only.
-    pub consumer PositionsIn = Position, ID
-);
+/// One side only.
+#[::m0saik::stream(datum = Position, id = ID, only = "consumer", crate = ::m0saik)]
+#[derive(::std::fmt::Debug)]
+pub struct PositionsIn;
 
 /// What nodes share, by one group.
 #[::m0saik::replicated("strict.world", crate = ::m0saik, quorum = 3, version = 2)]
@@ -175,7 +179,8 @@ pub fn local() -> ::m0saik::StreamId {
     #[derive(::std::fmt::Debug)]
     struct Local;
 
-    ::m0saik::declare::stream!(LocalPositions = Position, "local positions");
+    #[::m0saik::stream("local positions", datum = Position, crate = ::m0saik)]
+    struct LocalPositions;
 
     let _ = (Local, LocalPositions::STREAM_ID);
     Local::STREAM_ID
@@ -204,10 +209,14 @@ pub async fn range(
     ::std::result::Result::Ok(::m0saik::futures::stream::iter(0..to))
 }
 
-::m0saik::declare::function!(
-    /// Declared apart from what it does.
-    pub Half = u64 -> u64, "strict.half", max_concurrent: 2, online_when: |c| c.minimum_of(1)
-);
+/// Declared apart from what it does.
+#[::m0saik::function(
+    "strict.half",
+    concurrency = 2,
+    online_when = |c| c.minimum_of(1),
+    crate = ::m0saik
+)]
+pub async fn half(request: u64) -> u64;
 
 /// Served elsewhere.
 #[::m0saik::function(crate = ::m0saik)]

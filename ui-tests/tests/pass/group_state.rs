@@ -3,10 +3,10 @@
 use std::{borrow::Cow, collections::BTreeMap};
 
 use mosaik::{
-    UniqueId, data,
+    Group, UniqueId, data,
     discovery::PeerEntry,
     group_state,
-    groups::{ApplyContext, ConsensusConfig, Group, GroupKey, Index, StateMachine},
+    groups::{ApplyContext, ConsensusConfig, GroupKey, Index, StateMachine},
     tickets::{Expiration, InvalidTicket, TicketClass, TicketValidator},
 };
 

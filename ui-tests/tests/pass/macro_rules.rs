@@ -18,10 +18,6 @@ macro_rules! named {
     ($name:ident, $intent:expr, $datum:ty, $buffer:expr) => {
         #[mosaik::stream($intent, datum = $datum, buffer = $buffer)]
         struct $name;
-
-        mod declared {
-            mosaik::declare::stream!(pub $name = $datum, $intent, buffer_size: $buffer);
-        }
     };
 }
 
@@ -50,7 +46,6 @@ sized!(Small, u8, 4);
 fn types_and_literals_are_seen_through_their_groups() {
     assert_eq!(Temperature::STREAM_ID, StreamId::from("temperature"));
     assert_eq!(Numbers::STREAM_ID, StreamId::from("numbers"));
-    assert_eq!(declared::Numbers::STREAM_ID, Numbers::STREAM_ID);
     assert_eq!(id_of!("numbers"), Numbers::STREAM_ID);
     let warm = Temperature { value: 21.5, all: vec![1.0] };
     assert_eq!(Temperature::decode(&warm.encode().unwrap()).unwrap(), warm);

@@ -3,7 +3,6 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests fail as tests do")]
 
 mod conditions;
-mod declare;
 mod entry;
 mod group_state;
 mod ids;
@@ -11,6 +10,7 @@ mod macro_rules;
 mod names;
 mod program;
 mod replicated;
+mod second_names;
 mod serde_forms;
 mod stream;
 mod tickets;

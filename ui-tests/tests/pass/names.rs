@@ -44,7 +44,8 @@ fn a_function_may_hold_streams() {
     #[stream("local")]
     struct Local(u8);
 
-    mosaik::declare::stream!(LocalNumbers = u64, "local.numbers");
+    #[mosaik::stream("local.numbers", datum = u64)]
+    struct LocalNumbers;
 
     assert_eq!(Local::STREAM_ID, StreamId::from("local"));
     assert_eq!(LocalNumbers::STREAM_ID, StreamId::from("local.numbers"));
@@ -63,8 +64,7 @@ fn constructors_may_be_left_to_the_type() {
     }
 
     assert_eq!(Own::producer(), "mine");
-    let _: fn(&Network) -> mosaik::streams::Producer<Own> =
-        <Own as mosaik::streams::StreamProducer>::producer;
+    let _: fn(&Network) -> mosaik::streams::Producer<Own> = |network| network.streams().produce();
 }
 
 #[test]

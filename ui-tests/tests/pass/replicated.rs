@@ -69,7 +69,7 @@ async fn struct_is_written_and_read_by_commands(nodes: [Network; 2]) {
         .unwrap();
     reader.when().reaches(version).await;
     assert_eq!(reader.players().get(&1), Some(player("ann")));
-    assert_eq!(reader.r#type().get(), Some(Some(player("eve"))));
+    assert_eq!(reader.r#type().read(), Some(Some(player("eve"))));
     assert_eq!(reader.read(|world: &World| world.clone()), world.read(Clone::clone));
     let moved = world.transaction(|tx| {
         let player = tx.players().take(&1);
@@ -78,7 +78,7 @@ async fn struct_is_written_and_read_by_commands(nodes: [Network; 2]) {
         Ok(player)
     });
     assert_eq!(moved.await.unwrap(), Some(player("ann")));
-    assert_eq!((world.players().len(), world.genesis().get()), (0, Some(7)));
+    assert_eq!((world.players().len(), world.genesis().read()), (0, Some(7)));
 }
 
 #[mosaik::network_test(sim)]
@@ -92,6 +92,6 @@ async fn a_struct_may_stand_in_a_function_or_come_from_a_macro(network: Network)
     written.when().online().await;
     local.names().insert(1, "here".into()).await.unwrap();
     written.execute(WrittenCommand::Count(CellCommand::Write(3))).await.unwrap();
-    assert_eq!((local.names().len(), written.count().get()), (1, Some(3)));
+    assert_eq!((local.names().len(), written.count().read()), (1, Some(3)));
     assert!(written.names().is_empty());
 }

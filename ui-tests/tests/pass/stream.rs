@@ -1,7 +1,7 @@
 //! `#[stream]`: every form, sending through it.
 
 use futures::StreamExt;
-use mosaik::{Datum, Network, StreamId, Tag, data, stream, streams::StreamProducer, tag};
+use mosaik::{Datum, Network, StreamId, Tag, data, stream, tag};
 
 const TRUSTED: Tag = tag!("trusted");
 
@@ -107,7 +107,7 @@ async fn one_type_has_several_names(nodes: [Network; 2]) {
     let mut all_in = Prices::consumer(&nodes[1]);
     let eth = EthPrice::online_producer(&nodes[0]).await;
     let btc = BtcPrice::online_producer(&nodes[0]).await;
-    let all = <Prices as StreamProducer>::online_producer(&nodes[0]).await;
+    let all = Prices::online_producer(&nodes[0]).await;
     eth.send(Price(1.0)).await.unwrap();
     btc.send(Price(2.0)).await.unwrap();
     all.send(vec![Price(3.0)]).await.unwrap();

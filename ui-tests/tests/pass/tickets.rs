@@ -43,13 +43,16 @@ struct Both(u8);
 #[derive(Debug, PartialEq)]
 struct Apart(u8);
 
-declare::stream!(
-    Declared = u64, "ui.tickets.declared",
-    producer require_ticket: staff(),
-    consumer require_ticket: Any(GUEST),
-    consumer require_ticket: Box::new(Any(STAFF)) as Box<dyn TicketValidator>,
-);
-declare::stream!(producer Out = u64, "ui.tickets.out", require_ticket: Any(STAFF));
+#[mosaik::stream(
+    "ui.tickets.declared",
+    datum = u64,
+    producer(require_ticket = staff()),
+    consumer(require_ticket = Any(GUEST), require_ticket = Box::new(Any(STAFF)) as Box<dyn TicketValidator>)
+)]
+struct Declared;
+
+#[mosaik::stream("ui.tickets.out", datum = u64, only = "producer", require_ticket = Any(STAFF))]
+struct Out;
 
 fn show(node: &Network, class: TicketClass) {
     node.discovery().add_ticket(Ticket::new(class, Bytes::new())).unwrap();

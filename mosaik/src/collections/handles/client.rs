@@ -2,13 +2,7 @@
 
 use std::{ops::Deref, time::Duration};
 
-use super::handle::open;
-use crate::{
-    collections::store::{StoreRole, collection::Collection, config::CollectionConfig},
-    groups::WithTimeout,
-    id::UniqueId,
-    network::Network,
-};
+use crate::groups::WithTimeout;
 
 /// The writes of a collection that are one command each, and need no local replica. `once` returns it
 /// with a [key](crate::groups::OnceKey), and a [`CollectionClient`] dereferences to it.
@@ -48,38 +42,6 @@ impl<C: WithTimeout> WithTimeout for CollectionClient<C> {
     fn with_timeout(&self, timeout: Duration) -> Self {
         Self(Writes(self.writer().with_timeout(timeout)))
     }
-}
-
-/// Creates the clients of a `#[replicated]` struct or of a `collection!`, with the declared options. It
-/// is a trait so that a type's own `client` wins.
-///
-/// ```no_run
-/// use mosaik::collections::{ConnectStruct, Map};
-///
-/// mosaik::collection!(Scores = Map<String, u64>, "game.scores");
-///
-/// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
-/// Scores::client(&network).insert("alice".into(), 100).await?;
-/// # Ok(()) }
-/// ```
-pub trait ConnectStruct {
-    /// The [`CollectionClient`] of a `collection!`. That of a struct has one for each field, `execute`,
-    /// `execute_many`, `execute_once` and `online`.
-    type Client;
-
-    /// Returns a client.
-    #[must_use]
-    fn client(network: &Network) -> Self::Client;
-}
-
-/// Opens the client of a `collection!`.
-#[doc(hidden)]
-pub fn declared_client<C: Collection>(
-    network: &Network,
-    id: UniqueId,
-    config: CollectionConfig,
-) -> CollectionClient<C::Writer> {
-    CollectionClient(Writes(C::writer_on(open(network, id, config, StoreRole::Client))))
 }
 
 impl<C> Writes<C> {

@@ -252,29 +252,6 @@ macro_rules! handle {
             }
         }
 
-        impl<$($generics)*, const IS_WRITER: bool> crate::collections::CollectionFromDef
-            for $name<$($args,)* IS_WRITER>
-        {
-            type Reader = $name<$($args,)* false>;
-            type Writer = $name<$($args,)* true>;
-
-            fn reader_with_config(
-                network: &crate::network::Network,
-                store_id: crate::id::UniqueId,
-                config: crate::collections::CollectionConfig,
-            ) -> Self::Reader {
-                $name { port: crate::collections::handles::handle::open(network, store_id, config, crate::collections::StoreRole::Reader) }
-            }
-
-            fn writer_with_config(
-                network: &crate::network::Network,
-                store_id: crate::id::UniqueId,
-                config: crate::collections::CollectionConfig,
-            ) -> Self::Writer {
-                $name { port: crate::collections::handles::handle::open(network, store_id, config, crate::collections::StoreRole::Writer) }
-            }
-        }
-
         impl<$($generics)*, const IS_WRITER: bool> $name<$($args,)* IS_WRITER> {
             /// Returns a stream of the changes from now on. Until the collection is online, those
             /// include the earlier writes that it loads from its disk or from other nodes.
@@ -312,14 +289,13 @@ use crate::{
 pub(crate) use handle;
 
 /// A handle of any collection.
-#[doc(hidden)]
+#[diagnostic::on_unimplemented(message = "`{Self}` is not one of `mosaik::collections`")]
 pub trait Handle: Send + Sync + 'static {
     /// Returns the conditions that can be awaited.
     fn when(&self) -> &When;
 }
 
 /// Resolves to the handle once it is online.
-#[doc(hidden)]
 pub fn online<H: Handle>(handle: H) -> impl Future<Output = H> + Send + Sync + 'static {
     let online = handle.when().online();
     async move {

@@ -3,7 +3,7 @@
 pub(crate) mod changes;
 pub(crate) mod client;
 pub(crate) mod collection;
-pub(crate) mod define;
+pub(crate) mod declared;
 pub(crate) mod extend;
 pub(crate) mod handle;
 pub(crate) mod operate;

@@ -325,7 +325,7 @@ mod tests {
     use crate::{
         discovery::{
             catalog::{CatalogMergeOutcome, Effects, PeerUpdate, Rules},
-            made_up_entries,
+            samples::made_up_entries,
         },
         id::NetworkId,
         schema,

@@ -11,20 +11,19 @@ use super::{
 };
 use crate::{
     discovery::PeerInfo,
-    eligibility::{self, Preference, Preferences, Roster},
+    eligibility::{self, Conditions, Preference, Preferences, Roster},
     functions::{
-        Functions,
+        Functions, When,
         contract::{Contract, FunctionAddress},
         meter::CallerMeter,
         protocol::{Response, prefix},
-        status::{HandlerConditions, When},
     },
     id::FunctionId,
     schema::{Fingerprint, Schema},
     tickets::{self, TicketValidator, ZoneRef},
 };
 
-type CallerOnlineWhen = dyn FnOnce(HandlerConditions) -> HandlerConditions + Send;
+type CallerOnlineWhen = dyn FnOnce(Conditions) -> Conditions + Send;
 
 /// Builds a [`Caller`]; created by [`Functions::caller`].
 ///
@@ -90,12 +89,6 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
         self
     }
 
-    /// The same as [`require_ticket`](Self::require_ticket).
-    #[doc(hidden)]
-    pub fn require_handler_ticket(self, validator: impl TicketValidator) -> Self {
-        self.require_ticket(validator)
-    }
-
     /// Declares the ticket that handlers require of callers. Only handlers that require it are
     /// found.
     pub fn require_caller_ticket(mut self, validator: impl TicketValidator) -> Self {
@@ -145,7 +138,7 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
     /// Sets the condition for being online. Default: an eligible peer serves the function.
     pub fn online_when(
         mut self,
-        when: impl FnOnce(HandlerConditions) -> HandlerConditions + Send + 'static,
+        when: impl FnOnce(Conditions) -> Conditions + Send + 'static,
     ) -> Self {
         self.online_when = Box::new(when);
         self

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{StreamExt, stream::BoxStream};
 
-use super::{Builder, Responses};
+use super::{Builder, responses::Responses};
 use crate::{
     functions::{
         CallError, Functions, HandlerReport,

@@ -13,7 +13,6 @@ use super::{
     copies::FrozenCopies, reports::report_excess, savepoints::SavepointSchedule, state_hooks,
     tracker::ResultsTracker,
 };
-use crate::groups::replica::machine::progress::count_commands;
 use crate::{
     groups::{
         Access,
@@ -28,7 +27,7 @@ use crate::{
         replica::{
             encoding::session_id::SessionId,
             format::{Format, FormatBinding, LogFormats, ResponseTranslation},
-            machine::MachinePanic,
+            machine::{MachinePanic, progress::count_commands},
             replay::Lineage,
             state::{
                 self, ApplyOutcome, ApplyOutcomeKind, LogPayload, Replica, ReplicaFactory,

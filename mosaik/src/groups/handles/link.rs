@@ -168,7 +168,7 @@ pub trait Connect: GroupStateStruct + GroupStateImplBlock + SingleGroup {
     /// #     pub fn add(&mut self, by: u64) -> u64 { self.0 += by; self.0 }
     /// #     pub fn total(&self) -> u64 { self.0 }
     /// # }
-    /// # async fn example(network: mosaik::Network, group_id: mosaik::groups::GroupId) -> anyhow::Result<()> {
+    /// # async fn example(network: mosaik::Network, group_id: mosaik::GroupId) -> anyhow::Result<()> {
     /// let counter = Counter::client_by_ticket(&network, group_id);
     /// counter.add(5).await?;
     /// # Ok(()) }

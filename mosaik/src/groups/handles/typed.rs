@@ -258,7 +258,7 @@ pub fn query<M: StateMachine, R: 'static>(
         GroupRoute::Member(group) => {
             let found = group.query(query, Consistency::Strong);
             Either::Left(async move {
-                let result = found.await?.into();
+                let result = found.await?.result;
                 Ok(answer(result)
                     .expect("a generated machine answers each query by its own variant"))
             })

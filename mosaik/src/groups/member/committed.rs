@@ -162,18 +162,6 @@ impl<R> CommittedMany<R> {
         *self.range.end()
     }
 
-    /// Returns the index of the first command by reference, like a range.
-    #[doc(hidden)]
-    pub const fn start(&self) -> &Index {
-        self.range.start()
-    }
-
-    /// Returns the index of the last command by reference, like a range.
-    #[doc(hidden)]
-    pub const fn end(&self) -> &Index {
-        self.range.end()
-    }
-
     /// Returns true if one of the commands has this index.
     pub fn contains<I>(&self, index: &I) -> bool
     where
@@ -237,24 +225,6 @@ pub struct QueryResultAt<M: StateMachine> {
 impl<M: StateMachine> QueryResultAt<M> {
     pub(crate) fn new(result: M::QueryResult, at_position: Index) -> Self {
         Self { result, at_position }
-    }
-
-    /// The result by value.
-    #[doc(hidden)]
-    pub fn into(self) -> M::QueryResult {
-        self.result
-    }
-
-    /// The result.
-    #[doc(hidden)]
-    pub const fn result(&self) -> &M::QueryResult {
-        &self.result
-    }
-
-    /// The index of the last command that the state had applied.
-    #[doc(hidden)]
-    pub const fn state_position(&self) -> Index {
-        self.at_position
     }
 }
 
@@ -321,7 +291,6 @@ mod tests {
         assert_eq!(committed, Index(2)..=Index(4));
         assert_eq!(Index(2)..=Index(4), committed);
         assert_eq!((committed.len(), committed[1]), (3, "b"));
-        assert_eq!((*committed.start(), *committed.end()), (Index(2), Index(4)));
         assert_eq!((committed.first(), committed.last()), (Index(2), Index(4)));
         assert!(committed.contains(&Index(4)) && !committed.contains(&Index(5)));
         assert_eq!(committed.to_string(), "[2..4]");
@@ -331,7 +300,6 @@ mod tests {
     fn query_result_keeps_its_position() {
         let at = QueryResultAt::<NoOp>::new((), Index(3));
         assert_eq!(at, ());
-        assert_eq!(at.clone().state_position(), 3);
-        at.into();
+        assert_eq!(at.clone().at_position, 3);
     }
 }

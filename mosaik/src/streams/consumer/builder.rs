@@ -7,10 +7,12 @@ use backon::BackoffBuilder;
 use super::{Consumer, ConsumerConfig};
 use crate::{
     discovery::PeerInfo,
+    eligibility::Conditions,
+    functions::Preference,
     id::{StreamId, UniqueId},
     schema::{Datum, Payload},
     streams::{
-        ChannelConditions, Preference, Streams,
+        Named, Streams, Unnamed,
         codec::{Codec, name_of},
         config,
         declared::{DeclaredItemType, TypeOptions},
@@ -18,8 +20,6 @@ use crate::{
     },
     tickets::{self, TicketValidator, ZoneRef},
 };
-
-pub use crate::streams::producer::{Named, Unnamed};
 
 /// Builds a [`Consumer`].
 ///
@@ -204,7 +204,7 @@ impl<D, S> Builder<'_, D, S> {
     ///
     /// ```no_run
     /// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
-    /// use mosaik::streams::Preference;
+    /// use mosaik::functions::Preference;
     ///
     /// let prices = network.streams().consumer::<u64>().prefer(Preference::Nearest).build();
     /// # Ok(()) }
@@ -282,7 +282,7 @@ impl<D, S> Builder<'_, D, S> {
     /// Sets the condition for being online. Default: always, with or without a producer.
     pub fn online_when<F>(mut self, condition: F) -> Self
     where
-        F: Fn(ChannelConditions) -> ChannelConditions + Send + Sync + 'static,
+        F: Fn(Conditions) -> Conditions + Send + Sync + 'static,
     {
         self.options.choices.online_when = Some(Arc::new(condition));
         self

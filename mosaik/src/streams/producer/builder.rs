@@ -7,10 +7,11 @@ use tokio::sync::mpsc::UnboundedSender;
 use super::{BuilderError, OnLag, OnlineWhen, Producer, ProducerConfig, UndeliveredSink};
 use crate::{
     discovery::PeerInfo,
+    eligibility::Conditions,
     id::{StreamId, UniqueId},
     schema::{Datum, Payload},
     streams::{
-        ChannelConditions, Streams,
+        Streams,
         codec::{Codec, name_of},
         declared::{DeclaredItemType, TypeOptions},
         requirement_id::{RequirementId, RequirementIds},
@@ -264,7 +265,7 @@ impl<D, S> Builder<'_, D, S> {
     /// While it is offline sends wait, and `try_send` fails.
     pub fn online_when<F>(mut self, condition: F) -> Self
     where
-        F: Fn(ChannelConditions) -> ChannelConditions + Send + Sync + 'static,
+        F: Fn(Conditions) -> Conditions + Send + Sync + 'static,
     {
         self.options.choices.online_when = Some(Arc::new(condition));
         self
@@ -293,13 +294,6 @@ impl<D, S> Builder<'_, D, S> {
     pub fn on_lag(mut self, on_lag: OnLag) -> Self {
         self.options.choices.on_lag = Some(on_lag);
         self
-    }
-
-    /// The published form of [`on_lag`](Builder::on_lag): `true` is [`OnLag::Disconnect`], `false`
-    /// [`OnLag::DropOldest`].
-    #[doc(hidden)]
-    pub fn disconnect_lagging(self, disconnect: bool) -> Self {
-        self.on_lag(if disconnect { OnLag::Disconnect } else { OnLag::DropOldest })
     }
 
     /// Sets the number of recent items sent to a late consumer, up to 16 MiB. Default 0: it

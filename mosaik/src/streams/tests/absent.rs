@@ -5,9 +5,9 @@ use std::assert_matches;
 use tokio::time::Instant;
 
 use super::{scenario::*, *};
-use crate::streams::{
-    Preference,
-    consumer::{Event, Gap},
+use crate::{
+    functions::Preference,
+    streams::consumer::{Event, Gap},
 };
 
 /// Cuts node 1 off, and waits until the resume window of its consumer has passed.

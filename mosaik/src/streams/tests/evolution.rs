@@ -47,7 +47,7 @@ fn produce<D: Payload>(node: &Network) -> Producer<D> {
     node.streams().producer::<D>().with_stream_id(STREAM).build().unwrap()
 }
 
-fn consumer<D: Payload>(node: &Network) -> consumer::Builder<'_, D, consumer::Named<D>> {
+fn consumer<D: Payload>(node: &Network) -> consumer::Builder<'_, D, Named<D>> {
     node.streams().consumer::<D>().with_stream_id(STREAM)
 }
 

@@ -121,7 +121,7 @@ fn handles_and_futures_have_their_auto_traits() {
     handle::<Producer<Opaque>>();
     handle::<Consumer<Opaque>>();
     handle::<Streams>();
-    handle::<ChannelConditions>();
+    handle::<crate::eligibility::Conditions>();
     error::<SendError<String>>();
     future(|when| when.online());
     future(|when| when.subscribed());

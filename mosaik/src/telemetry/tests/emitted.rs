@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::*;
 use crate::{
-    collections::{self, CollectionConfig, Map, Once, Set, UnboundedPriorityQueue, WorkQueue},
+    collections::{self, CollectionConfig, Map, Once, PriorityQueue, Set, WorkQueue},
     functions::Caller,
     network::NetworkBuilder,
     pipelines::{End, Pipeline},
@@ -110,7 +110,7 @@ async fn use_collections(a: &Network, b: &Network) -> Handles {
         Set::<u8>::new_with_config(a, "no voters", CollectionConfig::default().with_max_voters(0)),
         collections::Cell::<u8>::new(a, "cell"),
         Once::<u8>::new(a, "once"),
-        UnboundedPriorityQueue::<u8, u8, u8>::new(a, "queue"),
+        PriorityQueue::<u8, u8, u8>::new(a, "queue"),
         WorkQueue::<u8>::new(a, "jobs"),
         collections::Topic::<u8>::new(a, "topic"),
         collections::Locks::<u8>::new(a, "locks"),

@@ -9,7 +9,7 @@
 )]
 
 #[cfg(feature = "cca")]
-pub mod cca;
+pub(crate) mod cca;
 mod configfs;
 #[cfg(any(feature = "tdx", feature = "snp"))]
 mod der;
@@ -24,10 +24,10 @@ mod platform;
 mod policy;
 mod refusal;
 #[cfg(feature = "snp")]
-pub mod snp;
+pub(crate) mod snp;
 mod statement;
 #[cfg(feature = "tdx")]
-pub mod tdx;
+pub(crate) mod tdx;
 
 use std::sync::Arc;
 

@@ -14,7 +14,7 @@ pub struct Theatre {
     /// Declared through a type alias, which only the compiler can resolve.
     pub seats: Seats,
     pub queue: PriorityQueue<u32, String, u8>,
-    pub best: mosaik::collections::BoundedPriorityQueue<u32, String, (), 2>,
+    pub best: mosaik::collections::PriorityQueue<u32, String, (), 2>,
     pub shown: Vec<String>,
     pub closed: Set<u32>,
     pub play: Cell<String>,
@@ -24,7 +24,7 @@ pub struct Theatre {
 }
 
 /// The same type as a stand-alone collection.
-fn count(map: &mosaik::collections::MapWriter<u32, String>) -> usize {
+fn count(map: &mosaik::collections::Map<u32, String>) -> usize {
     map.len()
 }
 
@@ -118,10 +118,10 @@ async fn all_kinds_take_part_in_transactions(nodes: [Network; 2]) {
                 (play.get(), play.take(), play.is_some()),
                 (Some(key("q")), Some(key("q")), false)
             );
-            play.write(key("r"));
+            play.set(key("r"));
             let founded = tx.founded();
             founded.set(1);
-            founded.write(2);
+            founded.set(2);
             assert_eq!((founded.get(), founded.is_some()), (Some(1), true));
             tx.motd().set(key("m"));
             tx.best().insert(1, key("b"), ());

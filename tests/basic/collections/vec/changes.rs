@@ -2,7 +2,7 @@
 
 use mosaik::{
     Network,
-    collections::{self, CollectionFromDef, Error, Map, VecChange, VecReader, VecWriter},
+    collections::{self, Error, Map, VecChange},
     futures::{FutureExt, StreamExt, future::join_all},
     groups::Quorum,
 };
@@ -187,9 +187,9 @@ async fn elements_need_only_serde(nodes: [Network; 2]) {
 }
 
 #[mosaik::network_test(sim, seed = 1)]
-async fn published_names_open_the_vector(nodes: [Network; 2]) {
-    let writer: VecWriter<u64> = <List as CollectionFromDef>::writer(&nodes[0], "def".into());
-    let reader = VecReader::<u64>::reader(&nodes[1], "def".into());
+async fn id_and_kind_name_the_vector(nodes: [Network; 2]) {
+    let writer = List::new(&nodes[0], "def");
+    let reader = List::reader(&nodes[1], "def");
     let version = done(writer.push_back(1)).await;
     reach(reader.when(), version).await;
     eventually(secs(5), "the element", || reader.contains(&1)).await;

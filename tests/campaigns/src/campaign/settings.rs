@@ -8,8 +8,8 @@ use std::{
 
 use anyhow::{Context, Result, ensure};
 use mosaik::{
-    Network, PeerId,
-    groups::{BackupError, Group, GroupKey},
+    Group, Network, PeerId,
+    groups::{BackupError, GroupKey},
     inspect::Inspector,
     network::{NetworkBuilder, RotatedKeys},
     testing::{DiskFaults, Faults, Simulation, reconfigure},
@@ -153,7 +153,7 @@ impl SettingsRun {
             })
             .await;
         for node in 1..4 {
-            self.nodes[node].leave().await;
+            self.nodes[node].clone().shutdown().await;
             self.members.remove(&node);
             self.tasks.remove(&node);
         }

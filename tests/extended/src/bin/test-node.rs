@@ -32,11 +32,11 @@
 use std::time::Duration;
 
 use mosaik::{
-    Bytes, Network, UniqueId,
+    Bytes, Group, Network, UniqueId,
     discovery::{Config, ConfigBuilder, Event, NodeTicket},
     futures::{StreamExt, future::try_join_all},
     groups::{
-        ApplyContext, ConsensusConfig, Group, GroupEvent, GroupKey, Quorum, StateMachine, Storage,
+        ApplyContext, ConsensusConfig, GroupEvent, GroupKey, Quorum, StateMachine, Storage,
         decode_state, encode_state,
     },
     primitives::encoding::{DecodeError, EncodeError},

@@ -10,7 +10,8 @@ use anyhow::{Context, ensure};
 use mosaik::{
     Bytes, Datum, PeerId, StreamId,
     futures::{StreamExt, TryFutureExt, stream::SelectAll},
-    inspect::{DynamicValue, InspectRefusal, Schema, TapMode},
+    inspect::{DynamicValue, InspectRefusal, TapMode},
+    primitives::datum::Schema,
     streams::{SubscribeError, consumer::Event},
 };
 use serde::Serialize;

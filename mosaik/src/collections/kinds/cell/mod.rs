@@ -52,13 +52,6 @@ pub struct Cell<T: Value, const IS_WRITER: bool = true> {
     pub(super) port: Port<CellKind<T>>,
 }
 
-/// A [`Cell`] that can be written.
-#[doc(hidden)]
-pub type CellWriter<T> = Cell<T, true>;
-/// A [`Cell`] that can only be read.
-#[doc(hidden)]
-pub type CellReader<T> = Cell<T, false>;
-
 handle!([T: Value] Cell [T] of CellKind<T>, CellCommand<T>);
 
 impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
@@ -66,13 +59,6 @@ impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
     #[must_use]
     pub fn read(&self) -> Option<T> {
         self.port.read(CellState::get)
-    }
-
-    /// The same as [`Cell::read`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn get(&self) -> Option<T> {
-        self.read()
     }
 
     /// Returns true if there is a value.
@@ -85,13 +71,6 @@ impl<T: Value, const IS_WRITER: bool> Cell<T, IS_WRITER> {
     #[must_use]
     pub fn is_none(&self) -> bool {
         !self.is_some()
-    }
-
-    /// The same as [`Cell::is_none`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.is_none()
     }
 
     /// Returns the current state as a plain value, with its version.

@@ -41,13 +41,6 @@ impl<T: Value> CellTx<'_, T> {
         self.0.query(op::GET, |_| Ok(()))
     }
 
-    /// The same as `get`.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn read(&self) -> Option<T> {
-        self.get()
-    }
-
     /// Returns true if there is a value. The transaction does not depend on the value itself.
     #[must_use]
     pub fn is_some(&self) -> bool {
@@ -63,12 +56,6 @@ impl<T: Value> CellTx<'_, T> {
     /// Replaces the value.
     pub fn set(&self, value: T) {
         self.0.sending([&value]).run(&CellCommand::Write(&value));
-    }
-
-    /// The same as `set`.
-    #[doc(hidden)]
-    pub fn write(&self, value: T) {
-        self.set(value);
     }
 
     /// Replaces the value and returns the previous one, which counts as a read.

@@ -23,12 +23,6 @@ impl<T: Value> Cell<T, true> {
         self.port.write(value, command)
     }
 
-    /// The same as [`Cell::write`].
-    #[doc(hidden)]
-    pub fn set(&self, value: T) -> Writing<Version, T> {
-        self.write(value)
-    }
-
     /// Replaces the value and returns the previous one.
     ///
     /// # Errors

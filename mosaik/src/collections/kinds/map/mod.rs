@@ -61,13 +61,6 @@ pub struct Map<K: Key, V: Value, const IS_WRITER: bool = true> {
     pub(super) port: Port<MapKind<K, V>>,
 }
 
-/// A [`Map`] that can be written.
-#[doc(hidden)]
-pub type MapWriter<K, V> = Map<K, V, true>;
-/// A [`Map`] that can only be read.
-#[doc(hidden)]
-pub type MapReader<K, V> = Map<K, V, false>;
-
 handle!([K: Key, V: Value] Map [K, V] of MapKind<K, V>, MapCommand<K, V>);
 
 impl<K: Key, V: Value, const IS_WRITER: bool> Map<K, V, IS_WRITER> {

@@ -55,13 +55,6 @@ pub struct Once<T: Value, const IS_WRITER: bool = true> {
     pub(super) port: Port<OnceKind<T>>,
 }
 
-/// A [`Once`] that can be written.
-#[doc(hidden)]
-pub type OnceWriter<T> = Once<T, true>;
-/// A [`Once`] that can only be read.
-#[doc(hidden)]
-pub type OnceReader<T> = Once<T, false>;
-
 handle!([T: Value] Once [T] of OnceKind<T>, OnceCommand<T>);
 
 impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
@@ -69,13 +62,6 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
     #[must_use]
     pub fn read(&self) -> Option<T> {
         self.port.read(OnceState::get)
-    }
-
-    /// The same as [`Once::read`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn get(&self) -> Option<T> {
-        self.read()
     }
 
     /// Returns true if the value has been written.
@@ -88,13 +74,6 @@ impl<T: Value, const IS_WRITER: bool> Once<T, IS_WRITER> {
     #[must_use]
     pub fn is_none(&self) -> bool {
         !self.is_some()
-    }
-
-    /// The same as [`Once::is_none`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.is_none()
     }
 
     /// Resolves to the value when it is visible on this node; at once if it already is.

@@ -15,13 +15,6 @@ impl<T: Value> OnceTx<'_, T> {
         self.0.query(op::GET, |_| Ok(()))
     }
 
-    /// The same as `get`.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn read(&self) -> Option<T> {
-        self.get()
-    }
-
     /// Returns true if there is a value. The transaction does not depend on the value itself.
     #[must_use]
     pub fn is_some(&self) -> bool {
@@ -37,11 +30,5 @@ impl<T: Value> OnceTx<'_, T> {
     /// Writes the value, if there is none.
     pub fn set(&self, value: T) {
         self.0.sending([&value]).run(&OnceCommand::Write(&value));
-    }
-
-    /// The same as `set`.
-    #[doc(hidden)]
-    pub fn write(&self, value: T) {
-        self.set(value);
     }
 }

@@ -29,12 +29,6 @@ impl<T: Value> Once<T, true> {
         self.port.write_if(value, command, Error::Mismatch)
     }
 
-    /// The same as [`Once::write`].
-    #[doc(hidden)]
-    pub fn set(&self, value: T) -> Writing<Version, T> {
-        self.write(value)
-    }
-
     /// Like [`Once::write`], and returns true if this write was the first and so set the value.
     ///
     /// # Errors

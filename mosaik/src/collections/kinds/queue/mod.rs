@@ -81,23 +81,6 @@ pub struct PriorityQueue<
     pub(super) port: Port<QueueKind<P, K, V, CAP>>,
 }
 
-/// A [`PriorityQueue`] that can be written.
-#[doc(hidden)]
-pub type PriorityQueueWriter<P, K, V, const CAP: u64 = { u64::MAX }> =
-    PriorityQueue<P, K, V, CAP, true>;
-/// A [`PriorityQueue`] that can only be read.
-#[doc(hidden)]
-pub type PriorityQueueReader<P, K, V, const CAP: u64 = { u64::MAX }> =
-    PriorityQueue<P, K, V, CAP, false>;
-/// A [`PriorityQueue`] without a bound.
-#[doc(hidden)]
-pub type UnboundedPriorityQueue<P, K, V, const IS_WRITER: bool = true> =
-    PriorityQueue<P, K, V, { u64::MAX }, IS_WRITER>;
-/// A [`PriorityQueue`] with a bound.
-#[doc(hidden)]
-pub type BoundedPriorityQueue<P, K, V, const CAP: u64, const IS_WRITER: bool = true> =
-    PriorityQueue<P, K, V, CAP, IS_WRITER>;
-
 handle! {
     [P: OrderedKey, K: Key, V: Value, const CAP: u64] PriorityQueue [P, K, V, CAP]
     of QueueKind<P, K, V, CAP>, QueueCommand<P, K, V>
@@ -171,13 +154,6 @@ impl<P: OrderedKey, K: Key, V: Value, const CAP: u64, const IS_WRITER: bool>
     #[must_use]
     pub fn iter(&self) -> QueueIter<P, K, V> {
         QueueIter::new(self.port.keep(), false)
-    }
-
-    /// The same as [`PriorityQueue::iter`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn iter_asc(&self) -> QueueIter<P, K, V> {
-        self.iter()
     }
 
     /// Iterates over a snapshot of the entries, highest priority first and oldest first among

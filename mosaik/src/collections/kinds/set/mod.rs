@@ -54,13 +54,6 @@ pub struct Set<T: Key, const IS_WRITER: bool = true> {
     pub(super) port: Port<SetKind<T>>,
 }
 
-/// A [`Set`] that can be written.
-#[doc(hidden)]
-pub type SetWriter<T> = Set<T, true>;
-/// A [`Set`] that can only be read.
-#[doc(hidden)]
-pub type SetReader<T> = Set<T, false>;
-
 handle!([T: Key] Set [T] of SetKind<T>, SetCommand<T>);
 
 impl<T: Key, const IS_WRITER: bool> Set<T, IS_WRITER> {

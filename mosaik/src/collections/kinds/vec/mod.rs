@@ -62,13 +62,6 @@ pub struct Vec<T: Value, const IS_WRITER: bool = true> {
     pub(super) port: Port<VecKind<T>>,
 }
 
-/// A [`Vec`] that can be written.
-#[doc(hidden)]
-pub type VecWriter<T> = Vec<T, true>;
-/// A [`Vec`] that can only be read.
-#[doc(hidden)]
-pub type VecReader<T> = Vec<T, false>;
-
 handle!([T: Value] Vec [T] of VecKind<T>, VecCommand<T>);
 
 impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
@@ -96,24 +89,10 @@ impl<T: Value, const IS_WRITER: bool> Vec<T, IS_WRITER> {
         self.port.read(VecState::front)
     }
 
-    /// The same as [`Vec::front`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn head(&self) -> Option<T> {
-        self.front()
-    }
-
     /// The last element.
     #[must_use]
     pub fn back(&self) -> Option<T> {
         self.port.read(VecState::back)
-    }
-
-    /// The same as [`Vec::back`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn last(&self) -> Option<T> {
-        self.back()
     }
 
     /// Returns true if an element equals `value`. Takes linear time.

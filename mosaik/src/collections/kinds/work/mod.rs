@@ -64,13 +64,6 @@ pub struct WorkQueue<T: Value, const IS_WRITER: bool = true> {
     pub(super) port: Port<WorkKind<T>>,
 }
 
-/// A [`WorkQueue`] that can be written.
-#[doc(hidden)]
-pub type WorkQueueWriter<T> = WorkQueue<T, true>;
-/// A [`WorkQueue`] that can only be read.
-#[doc(hidden)]
-pub type WorkQueueReader<T> = WorkQueue<T, false>;
-
 handle!([T: Value] WorkQueue [T] of WorkKind<T>, WorkCommand<T>);
 
 impl<T: Value, const IS_WRITER: bool> WorkQueue<T, IS_WRITER> {

@@ -13,10 +13,11 @@ use super::{
 };
 use crate::{
     collections::{
-        Cell, Collection, Map, PriorityQueue, Set, StateOf, Vec as List,
+        Cell, Collection, Map, PriorityQueue, Set, Vec as List,
         fuzzing::origin,
         store::{
             FieldKind,
+            collection::StateOf,
             fuzzing::{Member, calls},
             root::Root,
         },

@@ -5,10 +5,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 
 use super::file::{BackupFrame, ENCRYPTED_VERSION, MAGIC};
 use crate::{
-    groups::{
-        GroupConfig,
-        types::{encryption::Encryption, error::backup::BackupError},
-    },
+    groups::{BackupError, GroupConfig, types::encryption::Encryption},
     id::UniqueId,
     schema,
     system::encryption::{Encryptor, NONCE_BYTES, PART_BYTES, encrypted_size},

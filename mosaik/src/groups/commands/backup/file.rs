@@ -11,6 +11,7 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 use crate::{
     groups::{
+        BackupError,
         replica::{
             format::{Format, description::MachineFormat},
             state::LogPayload,
@@ -18,7 +19,6 @@ use crate::{
         storage::{ContentReader, EntryContent, Spool},
         types::{
             config::MAX_TRANSFER_BYTES,
-            error::backup::BackupError,
             index::{Index, Term},
         },
     },

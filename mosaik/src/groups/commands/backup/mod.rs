@@ -1,6 +1,7 @@
 //! Backs up the state of a running group, and restores it into a new one through the log.
 
 mod encrypted;
+pub(crate) mod error;
 mod file;
 #[cfg(feature = "cli")]
 pub(crate) mod offline;
@@ -30,10 +31,9 @@ pub(crate) use self::{
 use super::reads::catch_up_with_log;
 use crate::{
     groups::{
-        Access, Consistency, DiskStore, Encryption, GroupCaller, Index, MemberState,
+        Access, BackupError, Consistency, DiskStore, Encryption, GroupCaller, Index, MemberState,
         consensus::raft::{RaftNode, SnapshotError, StateError},
         replica::{format::Format, state},
-        types::error::backup::BackupError,
     },
     util::{
         blob::{Blob, BlobSlice, ByteStream},

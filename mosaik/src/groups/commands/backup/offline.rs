@@ -10,10 +10,9 @@ use super::{
 };
 use crate::{
     groups::{
-        Encryption, StorageError,
+        BackupError, Encryption, StorageError,
         consensus::raft,
         storage::{FOLDER, SalvagedMember, SalvagedStore, StoreFolder, forget},
-        types::error::backup::BackupError,
     },
     id::{GroupId, PeerId, UniqueId},
     system::disk::{Disk, block_on_real},

@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{
     groups::{
-        Access, Consistency, GroupConfig, Index, MemberState, OperateError,
+        Access, BackupError, Consistency, GroupConfig, Index, MemberState, OperateError,
         commands::{proposer::log_backup_part, time_reset::continue_from},
         consensus::raft::{RaftNode, transmission_limit},
         replica::{
@@ -22,7 +22,6 @@ use crate::{
             },
         },
         storage::{Spool, SpoolPurpose},
-        types::error::backup::BackupError,
     },
     util::{
         blob::{Blob, BlobSlice, Concatenation},

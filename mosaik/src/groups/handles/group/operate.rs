@@ -7,7 +7,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use super::Group;
 use crate::{
     groups::{
-        Consistency, MemberState,
+        BackupError, Consistency, MemberState,
         commands::{
             backup,
             scrub::{self, KeptResponses, ScrubReport},
@@ -21,7 +21,7 @@ use crate::{
         },
         replica::{format::UpgradeStatus, machine::StateMachine},
         types::{
-            error::{OperateError, backup::BackupError},
+            error::OperateError,
             index::{Index, Term},
         },
     },

@@ -323,8 +323,7 @@ message! {
     Response,
     /// A state machine's query: any serde type that is `Clone`, `Send` and `Sync`.
     Query,
-    /// The common bound of commands, responses, queries and query results.
-    #[doc(hidden)]
+    /// The bound of an outbox's items. Every [`Command`] has it.
     StateMachineMessage,
     /// A query's result: any serde type that is `Clone`, `Send` and `Sync`.
     QueryResult,

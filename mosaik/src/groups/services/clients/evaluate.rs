@@ -99,7 +99,7 @@ impl ReadEvaluator {
             let member = weak.upgrade().ok_or(EvaluateError::NotServed)?;
             let result = member.timed_query(kind_of(encoded), query);
             let reply = sealed::within(zone, || schema::encode_sent(&*result))?;
-            Ok((result.state_position(), reply))
+            Ok((result.at_position, reply))
         });
 
         self.queries

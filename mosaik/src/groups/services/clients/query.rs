@@ -120,7 +120,7 @@ pub(crate) async fn strong<M: StateMachine>(
                     .query_without_blocking(query.clone(), time_left(QueryTimeout::Start)?)
                     .await
                     .ok_or(QueryTimeout::Start)?;
-                if caught_up.covers(core, result.state_position())
+                if caught_up.covers(core, result.at_position)
                     && core.serves(Access::OwnState) == answers_itself
                 {
                     return Ok(result);

@@ -310,14 +310,13 @@ pub(crate) fn serve_queries<M: StateMachine>(
         let member = relayed.upgrade();
         async move {
             let result = strong(member?, query).await?;
-            let index = result.state_position();
-            Some((result.into(), index))
+            Some((result.result, result.at_position))
         }
     });
 
     access.serve(QUERIES, move |query: M::Query, _| {
         let member = member.upgrade();
-        async move { Some(strong(member?, query).await?.into()) }
+        async move { Some(strong(member?, query).await?.result) }
     });
 }
 

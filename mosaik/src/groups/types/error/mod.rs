@@ -1,6 +1,5 @@
-//! The errors of keys, operator requests, storage and backups.
+//! The errors of keys, operator requests and storage.
 
-pub(crate) mod backup;
 pub(crate) mod storage;
 
 use thiserror::Error;

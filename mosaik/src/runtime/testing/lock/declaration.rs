@@ -21,7 +21,7 @@ use crate::{
     message = "`{Self}` is no declaration that a lock file can hold",
     label = "not a stream, function, group state, replicated struct or declared collection",
     note = "a type inside of those is checked with them; for a stream or collection that is opened by \
-            its id, list a `mosaik::declare::stream!` or a `mosaik::collection!` of it"
+            its id, list a `#[mosaik::stream(datum = ..)]` or a `mosaik::collection!` of it"
 )]
 pub trait Lockable<Kind> {
     /// Describes it. Generated implementations are `#[inline]`, so that only tests compile them.

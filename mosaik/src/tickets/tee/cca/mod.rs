@@ -70,7 +70,7 @@ impl fmt::Display for RealmMeasurement {
 /// that requires none admits no peer.
 ///
 /// ```
-/// use mosaik::tee::cca::{Cca, RealmMeasurement};
+/// use mosaik::{tee::cca::RealmMeasurement, tickets::Cca};
 ///
 /// let (platform, key) = ([1; 33], [4; 97]); // from the operator of the machines
 /// let cca = Cca::new()

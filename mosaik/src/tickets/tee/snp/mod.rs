@@ -17,11 +17,11 @@ use self::{
     verify::{ChainPolicy, VerifiedReport, verify},
 };
 use super::{
-    Endorsements, Evidence, EvidenceError, Platform, files, hex, local_source,
+    Endorsements, Evidence, EvidenceError, IntoMeasurement, Measurement, Platform, files, hex,
+    local_source,
     policy::{TicketPolicy, age_setters, signature},
     refusal::TeeRefusal,
 };
-pub use super::{IntoMeasurement, Measurement};
 use crate::{
     discovery::{
         PeerEntry,
@@ -87,7 +87,7 @@ impl SnpTcb {
 /// Of these, only `min_tcb` and `require_revocation_lists` change the signature.
 ///
 /// ```
-/// use mosaik::tee::snp::{Measurement, Snp, SnpTcb};
+/// use mosaik::{tee::{Measurement, snp::SnpTcb}, tickets::Snp};
 ///
 /// const IMAGE: Measurement = Measurement::new([0x33; 48]);
 ///

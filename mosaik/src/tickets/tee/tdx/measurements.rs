@@ -1,9 +1,9 @@
 //! The measurements of a trust domain, and criteria for them.
 
-use super::{NetworkTdxError, Quote};
+use super::Quote;
 use crate::{
     id::UniqueId,
-    tickets::tee::{IntoMeasurement, Measurement, local_source},
+    tickets::tee::{EvidenceError, IntoMeasurement, Measurement, local_source},
 };
 
 /// The measurements of a trust domain.
@@ -21,16 +21,10 @@ impl Measurements {
     /// Those of the machine that this program runs on. Blocks for as long as the hardware takes.
     ///
     /// # Errors
-    /// [`NetworkTdxError`] if this is no trust domain, or makes no quote.
-    pub fn local() -> Result<Self, NetworkTdxError> {
+    /// [`EvidenceError`] if this is no trust domain, or makes no quote.
+    pub fn local() -> Result<Self, EvidenceError> {
         let evidence = local_source().evidence(&[0; 64])?;
         Ok(Quote::of_evidence(&evidence)?.measurements())
-    }
-
-    /// Returns the measurements in a quote, without verifying it.
-    #[must_use]
-    pub const fn from_quote(quote: &Quote) -> Self {
-        quote.measurements()
     }
 
     pub(super) const fn new(mrtd: [u8; 48], rtmr: [[u8; 48]; 4]) -> Self {
@@ -75,18 +69,6 @@ impl Measurements {
     #[must_use]
     pub const fn rtmr3(&self) -> Measurement {
         self.rtmr[3]
-    }
-}
-
-impl From<Quote> for Measurements {
-    fn from(quote: Quote) -> Self {
-        quote.measurements()
-    }
-}
-
-impl From<&Quote> for Measurements {
-    fn from(quote: &Quote) -> Self {
-        quote.measurements()
     }
 }
 

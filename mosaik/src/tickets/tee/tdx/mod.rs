@@ -1,7 +1,6 @@
 //! Intel Trust Domain Extensions: quotes as tickets.
 
 mod collateral;
-mod error;
 #[cfg(feature = "tdx-attest")]
 mod library;
 mod measurements;
@@ -9,7 +8,6 @@ mod quote;
 mod tcb;
 #[cfg(test)]
 mod tests;
-mod ticket;
 mod verify;
 
 use std::{io, time::Duration};
@@ -20,22 +18,19 @@ use jiff::Timestamp;
 pub use self::library::TdxAttest;
 pub(super) use self::{
     collateral::{Collateral, CollateralVersion},
+    quote::Quote,
     verify::{pack, unpack},
 };
 pub use self::{
-    error::NetworkTdxError,
     measurements::{Measurements, MeasurementsCriteria},
-    quote::Quote,
     tcb::{PlatformSetting, TcbStatus},
-    ticket::{TdxTicket, TdxTicketError},
 };
 use self::{tcb::TcbPolicy, verify::VerifiedQuote};
 use super::{
-    Endorsements, Platform, files,
+    Endorsements, EvidenceError, IntoMeasurement, Platform, files,
     policy::{TicketPolicy, age_setters, signature},
     refusal::TeeRefusal,
 };
-pub use super::{IntoMeasurement, Measurement};
 use crate::{
     discovery::{
         PeerEntry,
@@ -45,9 +40,6 @@ use crate::{
     tickets::{InvalidTicket, TicketValidator},
 };
 
-/// The class of tickets that are quotes of trust domains.
-pub const TICKET_CLASS: TicketClass = Platform::Tdx.ticket_class();
-
 /// Passes peers that run a certain program in a trust domain of Intel TDX.
 ///
 /// Intel must vouch for the peer's processor, its firmware must be up to date, the host must not be able to
@@ -56,7 +48,7 @@ pub const TICKET_CLASS: TicketClass = Platform::Tdx.ticket_class();
 /// that requires no `MRTD` admits no peer.
 ///
 /// ```
-/// use mosaik::tee::tdx::{Measurement, MeasurementsCriteria, Tdx};
+/// use mosaik::{tee::{Measurement, tdx::MeasurementsCriteria}, tickets::Tdx};
 ///
 /// const FIRMWARE: Measurement = Measurement::new([0x11; 48]);
 /// const KERNELS: [Measurement; 2] = [Measurement::new([0x21; 48]), Measurement::new([0x22; 48])];
@@ -90,8 +82,8 @@ macro_rules! require {
         #[doc = concat!("Requires that ", $what, " is as on this machine.")]
         ///
         /// # Errors
-        /// [`NetworkTdxError`] if this machine makes no quote.
-        pub fn $own(self) -> Result<Self, NetworkTdxError> {
+        /// [`EvidenceError`] if this machine makes no quote.
+        pub fn $own(self) -> Result<Self, EvidenceError> {
             let own = Measurements::local()?;
             Ok(self.$name(own.rtmr($register)))
         }
@@ -100,7 +92,7 @@ macro_rules! require {
 
 impl Tdx {
     /// The class of the tickets that it validates.
-    pub const CLASS: TicketClass = TICKET_CLASS;
+    pub const CLASS: TicketClass = Platform::Tdx.ticket_class();
 
     /// Requires nothing yet, and so admits no peer.
     #[must_use]
@@ -127,8 +119,8 @@ impl Tdx {
     /// It blocks without a timeout. It measures the real machine, even if the node simulates its evidence.
     ///
     /// # Errors
-    /// [`NetworkTdxError`] if this machine makes no quote.
-    pub fn from_local() -> Result<Self, NetworkTdxError> {
+    /// [`EvidenceError`] if this machine makes no quote.
+    pub fn from_local() -> Result<Self, EvidenceError> {
         Ok(Self::baseline(Measurements::local()?.into()))
     }
 
@@ -142,8 +134,8 @@ impl Tdx {
     /// Requires that the host loaded what it loaded on this machine.
     ///
     /// # Errors
-    /// [`NetworkTdxError`] if this machine makes no quote.
-    pub fn require_own_mrtd(self) -> Result<Self, NetworkTdxError> {
+    /// [`EvidenceError`] if this machine makes no quote.
+    pub fn require_own_mrtd(self) -> Result<Self, EvidenceError> {
         let own = Measurements::local()?;
         Ok(self.require_mrtd(own.mrtd()))
     }

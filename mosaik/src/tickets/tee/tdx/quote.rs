@@ -9,7 +9,7 @@ use dcap_qvl::{
 };
 use serde::{Deserialize, Serialize};
 
-use super::{Measurements, TdxTicketError};
+use super::Measurements;
 use crate::tickets::tee::{Evidence, EvidenceError, Platform, der};
 
 /// The longest quote that is read, in bytes; that of a real machine takes 5,000.
@@ -23,29 +23,26 @@ const PCK_CHAIN: u16 = 5;
 
 /// The report of a trust domain, signed by its processor's quoting enclave.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Quote {
+pub(crate) struct Quote {
     bytes: Bytes,
     parsed: DcapQuote,
     report: TDReport10,
 }
 
 impl Quote {
-    /// Parses a quote without verifying it; a [`Tdx`](super::Tdx) does that.
-    ///
-    /// # Errors
-    /// [`TdxTicketError::InvalidFormat`] if it is no quote of a trust domain.
-    pub fn parse(bytes: &[u8]) -> Result<Self, TdxTicketError> {
+    /// Parses a quote without verifying it. Returns `None` if it is no quote of a trust domain.
+    pub(super) fn parse(bytes: &[u8]) -> Option<Self> {
         if bytes.len() > MAX_QUOTE {
-            return Err(TdxTicketError::InvalidFormat);
+            return None;
         }
 
-        let parsed = DcapQuote::parse(bytes).map_err(|_| TdxTicketError::InvalidFormat)?;
+        let parsed = DcapQuote::parse(bytes).ok()?;
         if parsed.header.tee_type != TEE_TYPE {
-            return Err(TdxTicketError::InvalidFormat);
+            return None;
         }
 
-        let report = *parsed.report.as_td10().ok_or(TdxTicketError::InvalidFormat)?;
-        Ok(Self { bytes: Bytes::copy_from_slice(bytes), parsed, report })
+        let report = *parsed.report.as_td10()?;
+        Some(Self { bytes: Bytes::copy_from_slice(bytes), parsed, report })
     }
 
     /// Reads the quote in evidence.
@@ -55,18 +52,16 @@ impl Quote {
             return Err(unusable("it is no quote of Intel TDX"));
         }
         Self::parse(&evidence.report)
-            .map_err(|_| unusable("it is no DCAP quote of a trust domain, version 4 or 5"))
+            .ok_or_else(|| unusable("it is no DCAP quote of a trust domain, version 4 or 5"))
     }
 
     /// The quote as it was read.
-    #[must_use]
-    pub fn as_bytes(&self) -> &[u8] {
+    pub(super) fn as_bytes(&self) -> &[u8] {
         &self.bytes
     }
 
     /// Returns the measurements of the trust domain.
-    #[must_use]
-    pub const fn measurements(&self) -> Measurements {
+    pub(crate) const fn measurements(&self) -> Measurements {
         let report = &self.report;
         Measurements::new(
             report.mr_td,
@@ -75,8 +70,7 @@ impl Quote {
     }
 
     /// Returns the 64 bytes that the program put into the quote.
-    #[must_use]
-    pub const fn report_data(&self) -> [u8; 64] {
+    pub(crate) const fn report_data(&self) -> [u8; 64] {
         self.report.report_data
     }
 
@@ -186,7 +180,7 @@ impl PackedQuote {
         let data = [&self.signature[..], &self.key, &kind, &size, &enclave].concat();
         let quote = [&self.signed[..], &length(&data)?, &data].concat();
 
-        let quote = Quote::parse(&quote).ok()?;
+        let quote = Quote::parse(&quote)?;
         // Parts of other lengths could make the same quote.
         (Self::of(&quote).ok()? == *self).then_some(quote)
     }

@@ -77,7 +77,9 @@ fn firmware_below_all_levels_is_refused() {
 
 #[test]
 fn quote_and_collateral_of_sgx_are_refused() {
-    assert_eq!(Quote::parse(&fixture("tdx/sgx_quote")), Err(TdxTicketError::InvalidFormat));
+    assert_eq!(Quote::parse(&fixture("tdx/sgx_quote")), None);
+    let dice = [0xd8, 0x3d, 0xd2, 0x84, 0x44, 0xa1];
+    assert_eq!(Quote::parse(&dice.repeat(2000)), None);
     assert!(Endorsements::new().add(&fixture("tdx/sgx_quote_collateral.json")).is_err());
 }
 

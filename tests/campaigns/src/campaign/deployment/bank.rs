@@ -126,11 +126,11 @@ macro_rules! version {
                 }
 
                 fn staleness(&self) -> Duration {
-                    mosaik::groups::Group::staleness(self)
+                    mosaik::Group::staleness(self)
                 }
 
                 fn when(&self) -> &When {
-                    mosaik::groups::Group::when(self)
+                    mosaik::Group::when(self)
                 }
 
                 fn serves(&self) -> BoxFuture<'_, bool> {

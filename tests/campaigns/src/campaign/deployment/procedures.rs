@@ -212,7 +212,7 @@ impl DeploymentRun {
 
     async fn stop_for_good(&self, place: Place) -> Result<PeerId> {
         let fleet = self.fleet.lock().await;
-        fleet.nodes[fleet.machines[&place].node].leave().await;
+        fleet.nodes[fleet.machines[&place].node].clone().shutdown().await;
         drop(fleet);
         self.lose(place).await
     }

@@ -137,7 +137,7 @@ impl DeploymentRun {
         match fault {
             MachineFault::Kill => nodes.crash(node),
             MachineFault::PowerCut => nodes.cut_power(node),
-            MachineFault::Away => nodes[node].leave().await,
+            MachineFault::Away => nodes[node].clone().shutdown().await,
             MachineFault::CutOff => cut_off(&[node]),
             MachineFault::Split(other) => cut_off(&[node, machines.get(&other)?.node]),
             MachineFault::SlowLink => {

@@ -9,10 +9,10 @@ use std::{
 };
 
 use mosaik::{
-    PeerId,
+    Group, PeerId,
     futures::{FutureExt, future::LocalBoxFuture},
     groups::{
-        CommandError, Consistency, FencingToken, Group, GroupEvent, GroupFailure, OperateError,
+        CommandError, Consistency, FencingToken, GroupEvent, GroupFailure, OperateError,
         StorageError,
     },
 };

@@ -3,8 +3,8 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use mosaik::{
-    Network,
-    groups::{ConsensusConfig, Group, GroupKey, OperateError, Quorum},
+    Group, Network,
+    groups::{ConsensusConfig, GroupKey, OperateError, Quorum},
     testing::{DiskCondition, DiskFaults, Faults, Simulation},
 };
 use tokio::time::{Instant, sleep, timeout};

@@ -94,7 +94,7 @@ impl BuildRollout {
             BuildStep::Stop(nodes) => {
                 self.burst().await;
                 self.awaited = "the stop";
-                join_all(nodes.iter().map(|node| self.nodes[*node].leave())).await;
+                join_all(nodes.iter().map(|node| self.nodes[*node].clone().shutdown())).await;
                 self.close(nodes);
             }
             BuildStep::Kill(nodes) => self.kill(nodes).await,

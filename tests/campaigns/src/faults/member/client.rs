@@ -3,8 +3,9 @@
 use std::{fmt::Debug, time::Duration};
 
 use mosaik::{
+    Group,
     collections::{self, Map},
-    groups::{Client, CommandError, Consistency, Group, QueryError},
+    groups::{Client, CommandError, Consistency, QueryError},
 };
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 use tokio::{sync::watch, time::sleep};

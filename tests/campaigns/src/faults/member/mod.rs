@@ -17,12 +17,12 @@ use std::{
 use anyhow::Result;
 use iroh::EndpointAddr;
 use mosaik::{
-    Bytes, Network, PeerId, SecretKey,
+    Bytes, Group, Network, PeerId, SecretKey,
     collections::{CollectionConfig, Map},
     discovery,
     groups::{
-        ConsensusConfig, FencingToken, Group, GroupEvent, GroupKey, LeaveReason, MembershipReason,
-        Quorum, Storage,
+        ConsensusConfig, FencingToken, GroupEvent, GroupKey, LeaveReason, MembershipReason, Quorum,
+        Storage,
     },
     network::TransportConfig,
 };

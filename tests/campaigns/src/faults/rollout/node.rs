@@ -16,11 +16,11 @@ use std::{
 use anyhow::Result;
 use clap::Parser;
 use mosaik::{
-    Bytes, Network, PeerId,
+    Bytes, Group, Network, PeerId,
     collections::{CollectionConfig, Map},
     functions::Preference,
     futures::{StreamExt, future::BoxFuture},
-    groups::{Group, GroupBuilder, GroupKey, OnRivals, Quorum},
+    groups::{GroupBuilder, GroupKey, OnRivals, Quorum},
 };
 use serde::{Deserialize, Serialize};
 use tokio::{

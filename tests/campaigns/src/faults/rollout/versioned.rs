@@ -6,10 +6,10 @@ use std::{process::ExitCode, sync::Arc};
 use anyhow::Result;
 use clap::Parser;
 use mosaik::{
-    Bytes, Network,
+    Bytes, Group, Network,
     collections::{self, Map},
     futures::{FutureExt, future::BoxFuture},
-    groups::{CommandError, Group, GroupEvent, Upgrade},
+    groups::{CommandError, GroupEvent, Upgrade},
 };
 use tokio::sync::broadcast::{Receiver, error::RecvError};
 

@@ -133,7 +133,7 @@ impl Rollout {
                 self.shared.oracle().serving.remove(&self.members[node].place);
                 if !is_killed {
                     self.is_leaving = is_new && !self.plan.has_disks;
-                    self.nodes[node].leave().await;
+                    self.nodes[node].clone().shutdown().await;
                 }
                 self.restart(node, is_new).await;
             }

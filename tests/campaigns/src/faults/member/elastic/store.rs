@@ -4,12 +4,12 @@ use std::{collections::BTreeSet, sync::OnceLock, time::Duration};
 
 use anyhow::{Result, bail, ensure};
 use mosaik::{
-    Network,
+    Group, Network,
     collections::{
         self, Cell, CollectionConfig, CollectionEvent, CollectionEvents, Map, Once, PriorityQueue,
         Set, WorkQueue,
     },
-    groups::{ChangedCommand, ConsensusConfig, Group, GroupEvent, GroupKey, OnRivals, Quorum},
+    groups::{ChangedCommand, ConsensusConfig, GroupEvent, GroupKey, OnRivals, Quorum},
 };
 use tokio::sync::broadcast::{Receiver, error::TryRecvError};
 

@@ -6,9 +6,9 @@ use anyhow::{Result, bail};
 use clap::Parser;
 use futures::{StreamExt, stream};
 use mosaik::{
-    Bytes, Network,
+    Bytes, Group, Network,
     groups::{
-        CommandError, Connect, Group, GroupEvent, GroupKey, GroupLink, Offset, OutboxError, Quorum,
+        CommandError, Connect, GroupEvent, GroupKey, GroupLink, Offset, OutboxError, Quorum,
         ResultsReport, Subscription, WithKey,
     },
 };

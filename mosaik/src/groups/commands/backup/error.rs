@@ -80,7 +80,8 @@ pub enum BackupError {
 }
 
 impl BackupError {
+    /// Asks for the cause of a call, since a member that awaits the restore serves no read.
     pub(crate) fn offline(core: &GroupCaller) -> Self {
-        Self::Offline(core.cause(Access::StrongRead))
+        Self::Offline(core.cause(Access::Call))
     }
 }

@@ -1,16 +1,17 @@
 //! Serving a function.
 
-use std::{fmt, marker::PhantomData, sync::Arc};
+pub(super) mod handle;
+
+use std::{marker::PhantomData, sync::Arc};
 
 use futures::{Stream, StreamExt};
 use tokio::sync::Semaphore;
 
 pub use super::served::Stats;
 use super::{
-    CallContext, Function, Functions, Streamed,
+    CallContext, Function, Functions, Handler, Streamed,
     contract::{Contract, FunctionAddress},
     protocol::Response,
-    registry::FunctionRegistry,
     report::FunctionProfile,
     served::{FunctionOutput, ServedFunction, encode_response},
 };
@@ -80,12 +81,6 @@ impl<'f, Req, Res, E> Builder<'f, Req, Res, E> {
     pub fn require_ticket(mut self, validator: impl TicketValidator) -> Self {
         self.contract.of_callers.push(tickets::required(validator));
         self
-    }
-
-    /// The same as [`require_ticket`](Self::require_ticket).
-    #[doc(hidden)]
-    pub fn require_caller_ticket(self, validator: impl TicketValidator) -> Self {
-        self.require_ticket(validator)
     }
 
     /// Declares the ticket that callers require of handlers. They find only handlers that declare
@@ -228,61 +223,5 @@ impl<Req, T, E> Builder<'_, Req, Streamed<T>, E> {
             });
             Ok(FunctionOutput::Stream(items.boxed()))
         })
-    }
-}
-
-/// A function that this node serves. Dropping it ends that at once, with the calls that are being
-/// worked on; on a [draining](crate::Network::drain) node those finish.
-///
-/// ```
-/// #[mosaik::function("text.count_words")]
-/// async fn count_words(text: String) -> usize {
-///     text.split_whitespace().count()
-/// }
-///
-/// # async fn example(network: mosaik::Network) -> anyhow::Result<()> {
-/// let handler = count_words::serve(&network)?;
-///
-/// // Peers can call the function until the handler is dropped.
-/// drop(handler);
-/// # Ok(())
-/// # }
-/// ```
-#[must_use = "the function is served as long as this is held"]
-pub struct Handler<Req, Res, E = ()> {
-    service: Arc<ServedFunction>,
-    registry: Arc<FunctionRegistry>,
-    types: PhantomData<fn(Req) -> Result<Res, E>>,
-}
-
-impl<Req, Res, E> Handler<Req, Res, E> {
-    /// The id by which callers find handlers, derived from the given id and the required tickets.
-    #[must_use]
-    pub fn function_id(&self) -> &FunctionId {
-        &self.service.id
-    }
-
-    /// The call counters of a handler.
-    #[must_use]
-    pub fn stats(&self) -> &Stats {
-        &self.service.stats
-    }
-}
-
-impl<Req, Res, E> Drop for Handler<Req, Res, E> {
-    fn drop(&mut self) {
-        self.registry.remove(&self.service);
-        if !self.registry.shutdown.has_started() {
-            self.service.closing.cancel();
-        }
-    }
-}
-
-impl<Req, Res, E> fmt::Debug for Handler<Req, Res, E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Handler")
-            .field("function_id", &self.service.id)
-            .field("stats", self.stats())
-            .finish_non_exhaustive()
     }
 }

@@ -1,4 +1,4 @@
-//! The two ends of a stream, as `#[stream]` and `declare::stream!` both expand them.
+//! The two ends of a stream: their options, builders and constructors.
 
 use proc_macro2::{Span, TokenStream};
 use quote::quote;
@@ -12,27 +12,23 @@ use crate::{
 };
 
 /// Everything that is known about a stream when its constructors are written.
-pub(crate) struct Channel {
-    pub(crate) krate: CratePath,
-    pub(crate) vis: Visibility,
-    pub(crate) name: Ident,
+pub(super) struct Channel {
+    pub(super) krate: CratePath,
+    pub(super) vis: Visibility,
+    pub(super) name: Ident,
     /// As written.
-    pub(crate) generics: Generics,
-    /// True if the item contains values of the type parameters.
-    pub(crate) carries_parameters: bool,
-    pub(crate) id: ChannelId,
+    pub(super) generics: Generics,
+    pub(super) id: ChannelId,
     /// The item type; `None` is the annotated type itself.
-    pub(crate) datum: Option<Type>,
-    pub(crate) producer: Option<ProducerEnd>,
-    pub(crate) consumer: Option<ConsumerEnd>,
+    pub(super) datum: Option<Type>,
+    pub(super) producer: Option<ProducerEnd>,
+    pub(super) consumer: Option<ConsumerEnd>,
     /// True if the type gets `producer`, `consumer` and the like as inherent functions.
-    pub(crate) constructors: bool,
+    pub(super) constructors: bool,
 }
 
 /// The source of the stream's id.
-pub(crate) enum ChannelId {
-    /// The item type's own.
-    OfDatum,
+pub(super) enum ChannelId {
     /// The item's own, which is `Self` and has this name.
     OfSelf(Intent),
     /// A name beside the item's.
@@ -43,16 +39,15 @@ pub(crate) enum ChannelId {
 
 /// The producer's options.
 #[derive(Default)]
-pub(crate) struct ProducerEnd {
-    pub(crate) buffer: Option<Expr>,
-    pub(crate) on_lag: Option<OnLag>,
-    pub(crate) disconnect_lagging: Option<Expr>,
-    pub(crate) retain: Option<Expr>,
-    pub(crate) max_consumers: Option<Expr>,
-    pub(crate) require: Vec<Expr>,
-    pub(crate) require_ticket: Vec<Expr>,
-    pub(crate) zone: Option<Expr>,
-    pub(crate) online_when: Option<Expr>,
+pub(super) struct ProducerEnd {
+    pub(super) buffer: Option<Expr>,
+    pub(super) on_lag: Option<OnLag>,
+    pub(super) retain: Option<Expr>,
+    pub(super) max_consumers: Option<Expr>,
+    pub(super) require: Vec<Expr>,
+    pub(super) require_ticket: Vec<Expr>,
+    pub(super) zone: Option<Expr>,
+    pub(super) online_when: Option<Expr>,
 }
 
 impl ProducerEnd {
@@ -61,14 +56,12 @@ impl ProducerEnd {
         let Self { require, require_ticket, .. } = self;
         let buffer = self.buffer.iter();
         let on_lag = self.on_lag.iter().map(|on_lag| on_lag.tokens(private));
-        let disconnect_lagging = self.disconnect_lagging.iter();
         let retain = self.retain.iter();
         let max_consumers = self.max_consumers.iter();
         let online_when = self.online_when.iter();
         quote! {
             #(.with_buffer_size(#buffer))*
             #(.on_lag(#on_lag))*
-            #(.disconnect_lagging(#disconnect_lagging))*
             #(.retain(#retain))*
             #(.with_max_consumers(#max_consumers))*
             #(.require(#require))*
@@ -80,7 +73,7 @@ impl ProducerEnd {
 
 /// The policy for a lagging consumer.
 #[derive(Clone, Copy)]
-pub(crate) enum OnLag {
+pub(super) enum OnLag {
     Block,
     DropOldest,
     Disconnect,
@@ -98,13 +91,13 @@ impl OnLag {
 
 /// The consumer's options.
 #[derive(Default)]
-pub(crate) struct ConsumerEnd {
-    pub(crate) includes_local: bool,
-    pub(crate) backoff: Option<Expr>,
-    pub(crate) require: Vec<Expr>,
-    pub(crate) require_ticket: Vec<Expr>,
-    pub(crate) zone: Option<Expr>,
-    pub(crate) online_when: Option<Expr>,
+pub(super) struct ConsumerEnd {
+    pub(super) includes_local: bool,
+    pub(super) backoff: Option<Expr>,
+    pub(super) require: Vec<Expr>,
+    pub(super) require_ticket: Vec<Expr>,
+    pub(super) zone: Option<Expr>,
+    pub(super) online_when: Option<Expr>,
 }
 
 impl ConsumerEnd {
@@ -125,8 +118,8 @@ impl ConsumerEnd {
 }
 
 impl Channel {
-    /// The inherent items, and the traits `StreamProducer` and `StreamConsumer`.
-    pub(crate) fn expand(&self) -> TokenStream {
+    /// The inherent items, and the traits by which `producer_for` and `consumer_for` find the options.
+    pub(super) fn expand(&self) -> TokenStream {
         let inherent = self.inherent();
         let producer = self.producer.as_ref().map(|end| self.producer_impl(end));
         let consumer = self.consumer.as_ref().map(|end| self.consumer_impl(end));
@@ -150,9 +143,6 @@ impl Channel {
 
         let declaration = match &self.id {
             ChannelId::OfSelf(_) => return None,
-            ChannelId::OfDatum => quote! {
-                <#datum as #private::lock::Lockable<#private::lock::kind::stream>>::declaration()
-            },
             ChannelId::Named(intent) => {
                 named(intent.text_tokens(&self.krate), intent.text_tokens(&self.krate))
             }
@@ -162,10 +152,10 @@ impl Channel {
     }
 
     /// The parameters with all bounds that impls need.
-    pub(crate) fn bounded(&self) -> Generics {
-        match self.carries_parameters {
-            true => travelling(&self.generics, &self.krate.private()),
-            false => self.generics.clone(),
+    pub(super) fn bounded(&self) -> Generics {
+        match self.datum {
+            None => travelling(&self.generics, &self.krate.private()),
+            Some(_) => self.generics.clone(),
         }
     }
 
@@ -176,7 +166,7 @@ impl Channel {
     /// `.with_stream_id(…)`, where the item type does not determine the id.
     fn named(&self) -> Option<TokenStream> {
         match &self.id {
-            ChannelId::OfDatum | ChannelId::OfSelf(_) => None,
+            ChannelId::OfSelf(_) => None,
             ChannelId::Named(intent) => {
                 // Of the text, so that logs can name the stream.
                 let text = intent.text_tokens(&self.krate);
@@ -187,7 +177,7 @@ impl Channel {
     }
 
     /// The item of `impl Datum` from which every builder of the type takes the options.
-    pub(crate) fn datum_options(&self) -> Option<TokenStream> {
+    pub(super) fn datum_options(&self) -> Option<TokenStream> {
         let private = self.krate.private();
         let producer = self.producer.as_ref()?.calls(&private);
         let consumer = self.consumer.as_ref()?.calls();
@@ -219,8 +209,8 @@ impl Channel {
         let datum = self.datum();
         let named = self.named();
         let state = match named {
-            Some(_) => quote!(#private::streams::producer::Named<#datum>),
-            None => quote!(#private::streams::producer::Unnamed),
+            Some(_) => quote!(#private::streams::Named<#datum>),
+            None => quote!(#private::streams::Unnamed),
         };
 
         // A type that is its own item has the options in its `Datum`.
@@ -282,22 +272,23 @@ impl Channel {
         let vis = &self.vis;
         let datum = self.datum();
         let network = network();
+        let open = quote!(#private::opened(#network.streams().producer_for::<Self>().build()));
         quote! {
             /// Opens the producing end of this stream, or hands back the one that is open on this
             /// network already.
             #[must_use]
             #vis fn producer(#network: &#private::Network) -> #private::Producer<#datum> {
-                <Self as #private::StreamProducer>::producer(#network)
+                #open
             }
 
-            /// Opens the producing end of this stream and waits until it is online.
+            /// Opens the producing end of this stream and waits until it is online or has ended. Cancel safe.
             #vis fn online_producer(
                 #network: &#private::Network,
             ) -> impl #private::core::future::Future<Output = #private::Producer<#datum>>
             + #private::core::marker::Send
             + #private::core::marker::Sync
             + 'static {
-                <Self as #private::StreamProducer>::online_producer(#network)
+                #private::online_producer(#open)
             }
         }
     }
@@ -307,21 +298,22 @@ impl Channel {
         let vis = &self.vis;
         let datum = self.datum();
         let network = network();
+        let open = quote!(#network.streams().consumer_for::<Self>().build());
         quote! {
             /// Opens a consuming end of this stream.
             #[must_use]
             #vis fn consumer(#network: &#private::Network) -> #private::Consumer<#datum> {
-                <Self as #private::StreamConsumer>::consumer(#network)
+                #open
             }
 
-            /// Opens a consuming end of this stream and waits until it is online.
+            /// Opens a consuming end of this stream and waits until it is online or has ended. Cancel safe.
             #vis fn online_consumer(
                 #network: &#private::Network,
             ) -> impl #private::core::future::Future<Output = #private::Consumer<#datum>>
             + #private::core::marker::Send
             + #private::core::marker::Sync
             + 'static {
-                <Self as #private::StreamConsumer>::online_consumer(#network)
+                #private::online_consumer(#open)
             }
         }
     }
@@ -332,7 +324,6 @@ impl Channel {
         let datum = self.datum();
         let generics = self.bounded();
         let (impl_generics, type_generics, bounds) = generics.split_for_impl();
-        let network = network();
         let streams = Ident::new("__streams", Span::mixed_site());
         let (state, calls) = self.declared(&end.calls(&private), end.zone.as_ref());
 
@@ -346,25 +337,6 @@ impl Channel {
                     #streams.producer::<#datum>() #calls .__declared()
                 }
             }
-
-            #[automatically_derived]
-            #[allow(deprecated)]
-            impl #impl_generics #private::StreamProducer for #name #type_generics #bounds {
-                type Producer = #private::Producer<#datum>;
-
-                fn producer(#network: &#private::Network) -> Self::Producer {
-                    #private::opened(#network.streams().producer_for::<Self>().build())
-                }
-
-                fn online_producer(
-                    #network: &#private::Network,
-                ) -> impl #private::core::future::Future<Output = Self::Producer>
-                + #private::core::marker::Send
-                + #private::core::marker::Sync
-                + 'static {
-                    #private::online_producer(<Self as #private::StreamProducer>::producer(#network))
-                }
-            }
         }
     }
 
@@ -374,7 +346,6 @@ impl Channel {
         let datum = self.datum();
         let generics = self.bounded();
         let (impl_generics, type_generics, bounds) = generics.split_for_impl();
-        let network = network();
         let streams = Ident::new("__streams", Span::mixed_site());
         let (state, calls) = self.declared(&end.calls(), end.zone.as_ref());
 
@@ -386,25 +357,6 @@ impl Channel {
 
                 fn __consumer_builder(#streams: &#private::streams::Streams) -> Self::ConsumerBuilder<'_> {
                     #streams.consumer::<#datum>() #calls
-                }
-            }
-
-            #[automatically_derived]
-            #[allow(deprecated)]
-            impl #impl_generics #private::StreamConsumer for #name #type_generics #bounds {
-                type Consumer = #private::Consumer<#datum>;
-
-                fn consumer(#network: &#private::Network) -> Self::Consumer {
-                    #network.streams().consumer_for::<Self>().build()
-                }
-
-                fn online_consumer(
-                    #network: &#private::Network,
-                ) -> impl #private::core::future::Future<Output = Self::Consumer>
-                + #private::core::marker::Send
-                + #private::core::marker::Sync
-                + 'static {
-                    #private::online_consumer(<Self as #private::StreamConsumer>::consumer(#network))
                 }
             }
         }
