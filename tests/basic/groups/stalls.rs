@@ -91,9 +91,9 @@ impl SlowCount {
 #[tokio::test(flavor = "multi_thread", worker_threads = 8)]
 #[ignore = "long"]
 async fn burst_of_short_commands_is_no_stall() {
-    let nodes = nodes::<3>().await;
+    let nodes = nodes::<4>().await;
     let key = GroupKey::random();
-    let members = nodes.each_ref().map(|node| SlowCount::join(node, key));
+    let members = [0, 1, 2].map(|node| SlowCount::join(&nodes[node], key));
     within(secs(20), "the founding", join_all(members.iter().map(|member| member.when().online())))
         .await;
     let leader = || members.iter().find(|member| member.is_leader());
@@ -103,6 +103,12 @@ async fn burst_of_short_commands_is_no_stall() {
     let offline = tokio::spawn(leader.when().offline());
     let outcomes = within(secs(60), "the burst", join_all((0..10_000).map(|_| leader.add()))).await;
 
+    std::assert_matches!(outcomes.into_iter().find_map(Result::err), None);
+
+    // A client does not see the progress within an entry.
+    let client = <SlowCount as mosaik::groups::Connect>::client(&nodes[3], key);
+    within(secs(20), "the client", client.online()).await;
+    let outcomes = within(secs(60), "the burst", join_all((0..10_000).map(|_| client.add()))).await;
     std::assert_matches!(outcomes.into_iter().find_map(Result::err), None);
     assert!(!offline.is_finished());
 }

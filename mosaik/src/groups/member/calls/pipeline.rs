@@ -24,23 +24,33 @@ const LARGE_SPACING: Duration = Duration::from_millis(4);
 
 /// The bytes of calls in a request until the link has shown that it carries more in time.
 const MIN_REQUEST_BYTES: usize = 64 * 1024;
-/// The round trip of a smaller request counts as latency.
+/// The same for the number of its calls, each of which takes time to apply.
+const MIN_REQUEST_CALLS: usize = 256;
+/// The round trip of a request with fewer bytes and fewer calls than these counts as latency.
 const SMALL_REQUEST_BYTES: usize = 8 * 1024;
+const SMALL_REQUEST_CALLS: usize = 32;
 
 /// Sizes requests to take half of the timeout at most, because the queued calls fail if none completes in that.
 #[derive(Debug)]
 pub(super) struct LinkEstimate {
     latency: Duration,
     pub(super) max_bytes: usize,
+    pub(super) max_calls: usize,
 }
 
 impl LinkEstimate {
     pub(super) fn new() -> Self {
-        Self { latency: Duration::ZERO, max_bytes: MIN_REQUEST_BYTES }
+        Self { latency: Duration::ZERO, max_bytes: MIN_REQUEST_BYTES, max_calls: MIN_REQUEST_CALLS }
     }
 
-    pub(super) fn on_response(&mut self, bytes: usize, round_trip: Duration, limit: Duration) {
-        if bytes < SMALL_REQUEST_BYTES {
+    pub(super) fn on_response(
+        &mut self,
+        bytes: usize,
+        calls: usize,
+        round_trip: Duration,
+        limit: Duration,
+    ) {
+        if bytes < SMALL_REQUEST_BYTES && calls < SMALL_REQUEST_CALLS {
             self.latency = round_trip;
             return;
         }
@@ -50,11 +60,17 @@ impl LinkEstimate {
             self.latency = Duration::ZERO;
         }
 
-        let transmission = round_trip.saturating_sub(self.latency);
-        let in_time =
-            bytes as f64 * limit.saturating_sub(self.latency).div_duration_f64(2 * transmission);
-        self.max_bytes =
-            (in_time as usize).clamp(MIN_REQUEST_BYTES, MAX_ENTRY_BYTES.min(2 * self.max_bytes));
+        let work = round_trip.saturating_sub(self.latency);
+        let factor = limit.saturating_sub(self.latency).div_duration_f64(2 * work);
+        let in_time = |size: usize| (size as f64 * factor) as usize;
+        if bytes >= SMALL_REQUEST_BYTES {
+            let most = MAX_ENTRY_BYTES.min(2 * self.max_bytes);
+            self.max_bytes = in_time(bytes).clamp(MIN_REQUEST_BYTES, most);
+        }
+        if calls >= SMALL_REQUEST_CALLS {
+            let most = (MAX_BATCH_CALLS as usize).min(2 * self.max_calls);
+            self.max_calls = in_time(calls).clamp(MIN_REQUEST_CALLS, most);
+        }
     }
 }
 
@@ -111,7 +127,7 @@ pub(crate) async fn send_batches<S: BatchSender>(
             && bytes_under_way < max_bytes.max(MAX_FORWARDS as usize * OVERLAPPED_BYTES);
         let overlaps_at = if is_open && has_capacity { next_at } else { None };
         let may_send = under_way.is_empty() || overlaps_at.is_some_and(|at| at <= Instant::now());
-        if may_send && let Some(batch) = queue.take(MAX_BATCH_CALLS, max_bytes) {
+        if may_send && let Some(batch) = queue.take(queue.max_batch_calls(), max_bytes) {
             let sent_at = Instant::now();
             bytes_under_way += batch.run.bytes().len();
 
@@ -163,7 +179,7 @@ mod tests {
             for request in 0..10 {
                 let bytes = if request == 0 { 1 } else { link.max_bytes };
                 let round_trip = Duration::from_millis(latency_ms + (bytes / bytes_per_ms) as u64);
-                link.on_response(bytes, round_trip, Duration::from_secs(2));
+                link.on_response(bytes, 1, round_trip, Duration::from_secs(2));
             }
             link.max_bytes / 1024
         };
@@ -171,8 +187,26 @@ mod tests {
 
         let mut link = LinkEstimate::new();
         for (bytes, ms) in [(1, 5000), (MIN_REQUEST_BYTES, 10)] {
-            link.on_response(bytes, Duration::from_millis(ms), Duration::from_secs(2));
+            link.on_response(bytes, 1, Duration::from_millis(ms), Duration::from_secs(2));
         }
         assert_eq!(link.max_bytes, 2 * MIN_REQUEST_BYTES);
+    }
+
+    #[test]
+    fn calls_of_a_request_follow_the_time_that_a_command_takes() {
+        let settled = |command_us: u64| {
+            let mut link = LinkEstimate::new();
+            for _ in 0..10 {
+                let round_trip = Duration::from_micros(command_us * link.max_calls as u64);
+                link.on_response(
+                    link.max_calls,
+                    link.max_calls,
+                    round_trip,
+                    Duration::from_secs(2),
+                );
+            }
+            link.max_calls
+        };
+        assert_eq!([settled(10), settled(1300), settled(10_000)], [4096, 769, 256]);
     }
 }

@@ -309,9 +309,13 @@ impl Queue {
         self.link.lock().max_bytes
     }
 
+    pub(super) fn max_batch_calls(&self) -> u64 {
+        self.link.lock().max_calls as u64
+    }
+
     /// Sizes the next batches by the time that this one took. `limit` is the timeout of a call.
     pub(crate) fn on_round_trip(&self, batch: &Batch, time: Duration, limit: Duration) {
-        self.link.lock().on_response(batch.run.bytes().len(), time, limit);
+        self.link.lock().on_response(batch.run.bytes().len(), batch.calls as usize, time, limit);
     }
 
     pub(crate) fn rewind(&self) {
