@@ -6,7 +6,8 @@ use futures::{StreamExt, future::join_all};
 use mosaik::{
     Network,
     groups::{
-        Connect, Delivery, GroupKey, JoinError, Offset, Outbox, OutboxError, Quorum, Subscription,
+        CommandError, Connect, Delivery, GroupKey, JoinError, Offset, Outbox, OutboxError, Quorum,
+        Subscription,
     },
     testing::assert_no_divergence,
 };
@@ -201,4 +202,39 @@ async fn restored_group_gives_out_no_offset_twice(nodes: [Network; 3]) {
         assert_eq!(next(&mut early).await.done().await, Ok(line));
     }
     within(early.flush()).await.unwrap();
+}
+
+#[mosaik::data]
+#[derive(Clone, Debug, PartialEq)]
+pub enum Rule {
+    Always,
+    Not(Box<Rule>),
+}
+
+#[mosaik::group_state("services.rules", quorum = 1)]
+#[derive(Clone, Default)]
+struct Rules {
+    #[outbox(keep = 10)]
+    added: Outbox<Rule>,
+}
+
+#[mosaik::group_state]
+impl Rules {
+    pub fn add(&mut self, negations: u32) {
+        self.added.push((0..negations).fold(Rule::Always, |rule, _| Rule::Not(Box::new(rule))));
+    }
+}
+
+#[mosaik::network_test(sim, seed = 1)]
+async fn item_that_no_client_could_fetch_fails_its_command(member: Network, user: Network) {
+    let _rules = Rules::join(&member, key());
+    let client = Rules::client(&user, key());
+    within(client.online()).await;
+
+    let error = within(client.add(200)).await.unwrap_err();
+    std::assert_matches!(error, CommandError::Panicked { message, .. } if message.contains("deeper"));
+
+    within(client.add(0)).await.unwrap();
+    let first = within(client.added().after(Offset::START).next()).await.unwrap().unwrap();
+    assert_eq!((&*first, first.offset().sequence()), (&Rule::Always, 1));
 }

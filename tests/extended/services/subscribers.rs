@@ -10,7 +10,9 @@ use mosaik::jiff::Timestamp;
 use mosaik::{
     Network,
     collections::{CollectionConfig, Topic},
-    groups::{ApplyContext, Connect, GroupKey, Keep, Outbox, OutboxError, Subscription},
+    groups::{
+        ApplyContext, CommandError, Connect, GroupKey, Keep, Outbox, OutboxError, Subscription,
+    },
 };
 use mosaik_tests::{node_log::NodeLog, secs};
 use tokio::time::{Instant, sleep, timeout};
@@ -150,9 +152,13 @@ impl Dates {
 
 #[mosaik::network_test(sim, seed = 1)]
 async fn item_that_a_member_cannot_encode_holds_up_no_other(nodes: [Network; 2]) {
-    let member = Dates::join(&nodes[0], key());
+    // Only a start value or a migration can bring such an item.
+    let mut start = Dates::default();
+    start.emit();
+    let member = Dates::join_with(&nodes[0], key(), start);
     within(member.when().online()).await;
-    member.emit().await.unwrap();
+    std::assert_matches!(member.emit().await, Err(CommandError::Panicked { .. }));
+
     let mut dates = Dates::client(&nodes[1], key()).dates().subscribe_or_wait("mailer");
     assert!(matches!(within(dates.next()).await, Some(Err(OutboxError::Undecodable { .. }))));
     assert_eq!(*within(dates.next()).await.unwrap().unwrap(), UNIX_EPOCH);

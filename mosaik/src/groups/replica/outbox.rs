@@ -13,12 +13,17 @@ use self::{
     command::{OutboxOperation, OutboxResponse},
     skipped::{MAX_NAMES_WITH_MARKS, PREFIX, SkipMark},
 };
-use crate::system::clock;
+use crate::{
+    schema::{self, sealed},
+    system::clock,
+};
 
 /// The most named subscribers of an outbox. A further name is refused.
 pub(crate) const MAX_SUBSCRIBERS: usize = 1024;
 /// The longest name of a subscriber, in bytes.
 pub(crate) const MAX_NAME_BYTES: usize = 256;
+/// The largest encoded item. The response that carries it to a client may have 64 MiB.
+const MAX_ITEM_BYTES: usize = 63 * 1024 * 1024;
 
 /// The position of an item in an [`Outbox`], which is the same on all members. Later items have greater
 /// offsets.
@@ -103,6 +108,9 @@ pub struct Outbox<T: Clone> {
     /// The time of the command that is being applied; otherwise 0.
     #[serde(skip)]
     now_us: u64,
+    /// The number of items that this command has pushed.
+    #[serde(skip)]
+    pushed: usize,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -125,13 +133,23 @@ pub(crate) enum ClaimStatus {
 
 impl<T: Clone> Default for Outbox<T> {
     fn default() -> Self {
-        Self { items: Vector::new(), trimmed: Offset::START, subscribers: OrdMap::new(), now_us: 0 }
+        Self {
+            items: Vector::new(),
+            trimmed: Offset::START,
+            subscribers: OrdMap::new(),
+            now_us: 0,
+            pushed: 0,
+        }
     }
 }
 
 impl<T: Clone> Outbox<T> {
     /// Appends an item.
+    ///
+    /// No client could fetch one that cannot be encoded, is nested too deeply, or has more than 63 MiB. Its
+    /// command fails with [`Panicked`](crate::groups::CommandError::Panicked), and changes nothing.
     pub fn push(&mut self, item: T) {
+        self.pushed += usize::from(self.now_us != 0);
         self.push_at(self.now_us, item);
     }
 
@@ -218,9 +236,9 @@ impl<T: Clone> Outbox<T> {
     /// ```
     #[must_use]
     pub fn map<U: Clone>(self, mut convert: impl FnMut(T) -> U) -> Outbox<U> {
-        let Self { items, trimmed, subscribers, now_us } = self;
+        let Self { items, trimmed, subscribers, now_us, pushed } = self;
         let items = items.into_iter().map(|(time_us, item)| (time_us, convert(item))).collect();
-        Outbox { items, trimmed, subscribers, now_us }
+        Outbox { items, trimmed, subscribers, now_us, pushed }
     }
 
     /// Returns the cursors and the position before the first item, as an outbox of any type.
@@ -320,9 +338,21 @@ impl<T: Clone> Outbox<T> {
     }
 
     /// Ends a command. If it has put a new outbox in place of the old one, that gets its time now.
-    pub(super) fn end_command(&mut self, now_us: u64) {
+    ///
+    /// # Panics
+    /// If no client could fetch an item that the command has pushed.
+    pub(super) fn end_command(&mut self, now_us: u64)
+    where
+        T: Serialize,
+    {
+        let mut pushed = std::mem::take(&mut self.pushed);
         if std::mem::take(&mut self.now_us) == 0 && self.end().time_us == 0 {
+            pushed = self.len();
             self.items.iter_mut().for_each(|(time_us, _)| *time_us = now_us);
+        }
+
+        for index in self.len().saturating_sub(pushed)..self.len() {
+            assert_can_be_sent(&self.items[index].1);
         }
     }
 
@@ -390,6 +420,19 @@ impl Keep {
             Self::UntilDone(subscriber) => Some(subscriber),
             Self::Bytes(_) | Self::Items(_) | Self::Age(_) => None,
         }
+    }
+}
+
+fn assert_can_be_sent(item: &impl Serialize) {
+    // A snapshot nests it as deeply: in the state, the outbox, its list and a pair.
+    let nested = ((((item,),),),);
+    match sealed::locally(|| schema::json::as_state(|| schema::encode(&nested))) {
+        Ok(bytes) => assert!(
+            bytes.len() <= MAX_ITEM_BYTES,
+            "an item of an outbox has {} bytes, over the limit of 63 MiB; push it in parts",
+            bytes.len()
+        ),
+        Err(error) => panic!("an item of an outbox cannot be sent: {error}"),
     }
 }
 
