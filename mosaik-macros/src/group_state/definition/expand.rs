@@ -193,18 +193,18 @@ fn unmarked_outboxes(model: &Model) -> Option<TokenStream> {
     );
 
     // The inherent constant exists only for mosaik's type of that name.
-    let checked: &[&Field] = if input.generics.params.is_empty() { &fields } else { &[] };
-    let checks = checked
-        .iter()
-        .map(|Field { ty, .. }| quote_spanned!(ty.span()=> <#ty>::__WITHOUT_ATTRIBUTE));
+    let checks = fields.iter().map(
+        |Field { ty, .. }| quote_spanned!(ty.span()=> let _: () = <#ty>::__WITHOUT_ATTRIBUTE;),
+    );
+    let (generics, _, bounds) = input.generics.split_for_impl();
 
     Some(quote! {
         #methods
 
-        #(const _: () = {
-            #[allow(unused_imports)]
+        #(#[allow(dead_code, unused_imports, clippy::all)]
+        const _: () = {
             use #private::groups::OtherOutbox as _;
-            #checks
+            fn check #generics () #bounds { #checks }
         };)*
     })
 }
