@@ -72,6 +72,9 @@ pub struct OtlpError(#[source] BoxedError);
 /// # fn main() -> anyhow::Result<()> {
 /// let exporter = OtlpExporter::from_env()?;
 /// tracing_subscriber::registry().with(exporter.as_ref().map(OtlpExporter::layer)).init();
+/// for name in OtlpExporter::ignored_variables() {
+///     tracing::warn!("{name} has no effect");
+/// }
 /// # Ok(())
 /// # }
 /// ```
