@@ -80,6 +80,6 @@ async fn stalls(is_persistent: bool) -> [f64; 2] {
         sleep(100 * pause).await;
         orders.fail().await
     });
-    assert!(matches!(failed, Err(CommandError::Panicked { .. })));
+    std::assert_matches!(failed, Err(CommandError::Panicked { .. }));
     [panic, snapshot]
 }

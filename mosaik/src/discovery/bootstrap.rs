@@ -170,14 +170,14 @@ mod tests {
     fn other_text_is_refused_with_the_part_that_is_wrong() {
         let id = SecretKey::from_bytes(&[1; 32]).public();
         let parse = |text: String| text.parse::<Bootstrap>().unwrap_err();
-        assert!(matches!(parse("nonsense".into()), BootstrapError::Id(_)));
-        assert!(matches!(parse("nonsense@localhost:1".into()), BootstrapError::Id(_)));
-        assert!(matches!(parse("mosaik1nonsense".into()), BootstrapError::Ticket(_)));
+        std::assert_matches!(parse("nonsense".into()), BootstrapError::Id(_));
+        std::assert_matches!(parse("nonsense@localhost:1".into()), BootstrapError::Id(_));
+        std::assert_matches!(parse("mosaik1nonsense".into()), BootstrapError::Ticket(_));
         for name in ["my-app:", "my-app:0", "udp://my-app:4700"] {
             assert_eq!(parse(name.into()), BootstrapError::Host(name.into()));
         }
         for host in ["", "localhost", "localhost:port", ":1", "[::1:1", "localhost:99999"] {
-            assert!(matches!(parse(format!("{id}@{host}")), BootstrapError::Host(_)), "{host}");
+            std::assert_matches!(parse(format!("{id}@{host}")), BootstrapError::Host(_), "{host}");
         }
     }
 }

@@ -267,14 +267,14 @@ mod tests {
         data.keep_start(3000).unwrap();
         assert_eq!(data.start(2500).unwrap(), 3001);
         fs::write(dir.path().join(START_FILE), "yesterday").unwrap();
-        assert!(matches!(data.start(4000), Err(Error::DataDir { .. })));
+        std::assert_matches!(data.start(4000), Err(Error::DataDir { .. }));
     }
 
     #[test]
     fn two_nodes_cannot_share_a_directory() {
         let dir = tempfile::tempdir().unwrap();
         let held = DataDir::open(dir.path()).unwrap();
-        assert!(matches!(DataDir::open(dir.path()), Err(Error::DataDirInUse { .. })));
+        std::assert_matches!(DataDir::open(dir.path()), Err(Error::DataDirInUse { .. }));
         drop(held);
         DataDir::open(dir.path()).unwrap();
     }
@@ -327,10 +327,16 @@ mod tests {
             let path = dir.path().join(KEY_FILE);
             data.key(&Encryption::default(), || key(1)).unwrap();
             fs::set_permissions(&path, Permissions::from_mode(0o644)).unwrap();
-            assert!(matches!(data.key(&Encryption::default(), || key(2)), Err(Error::Key { .. })));
+            std::assert_matches!(
+                data.key(&Encryption::default(), || key(2)),
+                Err(Error::Key { .. })
+            );
             fs::set_permissions(&path, Permissions::from_mode(0o600)).unwrap();
             fs::write(&path, "not a key").unwrap();
-            assert!(matches!(data.key(&Encryption::default(), || key(2)), Err(Error::Key { .. })));
+            std::assert_matches!(
+                data.key(&Encryption::default(), || key(2)),
+                Err(Error::Key { .. })
+            );
         }
     }
 }

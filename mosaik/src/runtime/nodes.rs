@@ -199,7 +199,7 @@ mod tests {
         let mut closed = Box::pin(closed(&networks));
         let other = twin().build().await.unwrap();
         let ended = networks[0].closed().await;
-        assert!(matches!(ended, Err(NetworkError::Superseded)), "{ended:?}");
+        std::assert_matches!(ended, Err(NetworkError::Superseded));
         assert!((&mut closed).now_or_never().is_none(), "the other network goes on");
         leave(&networks[1..]).await;
         closed.await.unwrap();

@@ -50,7 +50,7 @@ mod tests {
     #[test]
     fn relay_has_a_scheme_and_a_host() {
         let own = "https://relay.example.org".parse::<Relay>().unwrap();
-        assert!(matches!(mode(vec![own]), RelayMode::Custom(_)));
+        std::assert_matches!(mode(vec![own]), RelayMode::Custom(_));
         assert_eq!("none".parse(), Ok(Relay(None)));
         for text in ["relay.example.org", "relay.example.org:443", "ftp://relay.example.org", ""] {
             assert_eq!(text.parse::<Relay>(), Err(RelayError), "{text}");

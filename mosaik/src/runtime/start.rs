@@ -276,8 +276,9 @@ mod tests {
         end.cancel();
         let ends = programs.map(|program| program.join().unwrap());
         let errors: Vec<_> = ends.into_iter().filter_map(Result::err).collect();
-        assert!(
-            matches!(errors[..], [StartError::Stopped(NetworkError::Superseded)]),
+        std::assert_matches!(
+            errors[..],
+            [StartError::Stopped(NetworkError::Superseded)],
             "{errors:?}"
         );
         runtime.block_on(meeting.shutdown());

@@ -176,7 +176,7 @@ async fn concurrent_updates_are_not_lost(nodes: [Network; 3]) {
     let count = |cell: Limit| async move {
         for _ in 0..20 {
             while let Err(error) = cell.update(|n| Some(n.unwrap_or(0) + 1)).await {
-                assert!(matches!(error, Error::Conflict(())), "{error:?}");
+                std::assert_matches!(error, Error::Conflict(()));
             }
         }
     };

@@ -129,7 +129,7 @@ async fn failed_commands_are_returned(node: Network) {
     drop(node);
     eventually(secs(5), "its end", || works.when().offline().now_or_never().is_some()).await;
     let ended = works.execute(WorksCommand::Paused(CellCommand::Clear)).await;
-    assert!(matches!(ended, Err(Error::NetworkDown)), "{ended:?}");
+    std::assert_matches!(ended, Err(Error::NetworkDown));
 }
 
 #[mosaik::network_test(sim, seed = 1)]

@@ -45,7 +45,7 @@ async fn warning_about_too_many_founders_names_the_setting(nodes: [Network; 6]) 
     let log = NodeLog::listen();
     let maps: Vec<_> = nodes.iter().map(|node| open(node, None)).collect();
     let event = within(secs(20), "the report", maps[0].events().recv()).await;
-    assert!(matches!(event, Ok(CollectionEvent::TooManyWriters { .. })), "{event:?}");
+    std::assert_matches!(event, Ok(CollectionEvent::TooManyWriters { .. }));
     let reasons = nodes[0].readiness().reasons();
     assert!(reasons.iter().any(|it| it.contains("`expected_founders`")), "{reasons:?}");
     assert!(log.count("set `expected_founders` to at least 6") > 0, "{}", log.lines());
@@ -85,6 +85,6 @@ async fn expected_founders_must_fit_the_other_settings(nodes: [Network; 1]) {
         let builder = nodes[0].groups().with_key(GroupKey::from_secret("many")).with_quorum(quorum);
         let joined =
             builder.with_max_voters(max_voters).with_expected_founders(expected).try_join();
-        assert!(matches!(joined, Err(JoinError::ExpectedFounders(_))), "{quorum:?}, {expected}");
+        std::assert_matches!(joined, Err(JoinError::ExpectedFounders(_)), "{quorum:?}, {expected}");
     }
 }

@@ -47,7 +47,7 @@ fn writer_beyond_the_limit_reports_it_and_joins_when_another_leaves() {
         let late = Map::<u8, u8>::new(&nodes[64], "full");
         let mut events = late.events();
         let event = within(secs(15), "the report", events.recv()).await;
-        assert!(matches!(event, Ok(CollectionEvent::NotAdmitted { .. })), "{event:?}");
+        std::assert_matches!(event, Ok(CollectionEvent::NotAdmitted { .. }));
         assert_eq!(log.count("map full is full"), 1, "{}", log.lines());
         let reasons = nodes[64].readiness().reasons();
         assert!(reasons.iter().any(|it| it.contains("map full is full")), "{reasons:?}");

@@ -49,7 +49,7 @@ impl Ord for Moody {
 
 async fn refused<V: Debug, T>(write: impl Future<Output = Result<V, Error<T>>>) {
     let written = within(secs(10), "a refusal", write).await;
-    assert!(matches!(written, Err(Error::Refused(_))), "{written:?}");
+    std::assert_matches!(written, Err(Error::Refused(_)));
 }
 
 #[mosaik::network_test(sim, seed = 1)]

@@ -330,12 +330,12 @@ async fn failed_write_returns_its_input(nodes: [Network; 2]) {
     // Nobody is there to agree.
     let strict = config().with_quorum(mosaik::groups::Quorum::Strict(3));
     let lonely = Set::<u64>::new_with_config(&nodes[1], "lonely", strict);
-    assert!(matches!(
+    std::assert_matches!(
         within(secs(10), "an answer", lonely.insert(1)).await,
         Err(Error::Offline(1, _))
-    ));
+    );
     let answer = within(secs(10), "an answer", lonely.try_insert(1)).await;
-    assert!(matches!(answer, Err(Error::Offline(1, _))));
+    std::assert_matches!(answer, Err(Error::Offline(1, _)));
     match within(secs(10), "an answer", lonely.remove_many([1, 2])).await {
         Err(Error::Offline(values, _)) => assert_eq!(values, [1, 2]),
         other => panic!("{other:?}"),

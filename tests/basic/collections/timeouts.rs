@@ -20,7 +20,7 @@ where
     R: Debug,
 {
     let mut outcome = (&mut write).await;
-    assert!(matches!(outcome, Err(Error::Timeout(_))), "{outcome:?}");
+    std::assert_matches!(outcome, Err(Error::Timeout(_)));
     while let Err(Error::Timeout(_)) = outcome {
         outcome = (&mut write).await;
     }

@@ -61,9 +61,7 @@ async fn node_that_leaves_right_after_it_was_found_is_gone_at_once() {
     for round in 0_u64..10 {
         let b = beside(&name, dir.path()).build().await.unwrap();
         let id = b.local().id();
-        assert!(
-            matches!(next(&mut events).await, Event::PeerDiscovered(entry) if *entry.id() == id)
-        );
+        std::assert_matches!(next(&mut events).await, Event::PeerDiscovered(entry) if *entry.id() == id);
         // From "before its own side of the hello is over" to "it may have a neighbour".
         tokio::time::sleep(Duration::from_micros(500 * round)).await;
         drop(b);

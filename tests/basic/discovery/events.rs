@@ -97,6 +97,6 @@ async fn lagging_listener_is_notified_and_recovers_from_the_catalog() {
         others.push(other);
     }
     eventually(secs(5), "all", || others.iter().all(|other| knows(&a, other))).await;
-    assert!(matches!(events.recv().await, Err(RecvError::Lagged(_))));
-    assert!(matches!(next(&mut events).await, Event::PeerDiscovered(_)));
+    std::assert_matches!(events.recv().await, Err(RecvError::Lagged(_)));
+    std::assert_matches!(next(&mut events).await, Event::PeerDiscovered(_));
 }

@@ -70,12 +70,12 @@ async fn unreachable_peer_is_named_in_the_error() {
     let [a, _] = pair().await;
     let nobody = key().public();
     let unknown = within(secs(10), "a sync with nobody", a.discovery().sync_with(nobody)).await;
-    assert!(matches!(&unknown, Err(Error::Unreachable { peer, .. }) if *peer == nobody));
+    std::assert_matches!(&unknown, Err(Error::Unreachable { peer, .. }) if *peer == nobody);
     // Nothing listens there.
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let address = EndpointAddr::new(nobody).with_ip_addr(silent.local_addr().unwrap());
     let silence = within(secs(10), "a sync with silence", a.discovery().sync_with(address)).await;
-    assert!(matches!(&silence, Err(Error::Unreachable { peer, .. }) if *peer == nobody));
+    std::assert_matches!(&silence, Err(Error::Unreachable { peer, .. }) if *peer == nobody);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -91,7 +91,7 @@ async fn sync_of_a_node_that_ended_is_cancelled() {
     let discovery = a.discovery().clone();
     within(secs(5), "the shutdown", a.shutdown()).await;
     let outcome = within(secs(2), "the sync", discovery.sync_with(b.local().addr())).await;
-    assert!(matches!(outcome, Err(Error::Cancelled)), "{outcome:?}");
+    std::assert_matches!(outcome, Err(Error::Cancelled));
     // The handle still answers.
     assert_eq!(discovery.catalog().local_id(), *discovery.me().id());
     within(Duration::from_secs(2), "a dial", discovery.dial(b.local().addr())).await;

@@ -21,7 +21,7 @@ async fn long_requests_and_responses_arrive_whole([a, b]: [Network; 2]) {
         assert!(response.iter().eq(request.iter().rev()), "{length}");
     }
     let too_long = caller.call(vec![0; 64 << 20].into()).await;
-    assert!(matches!(too_long, Err(CallError::TooLarge { .. })));
+    std::assert_matches!(too_long, Err(CallError::TooLarge { .. }));
 }
 
 #[mosaik::network_test(sim, seed = 1)]

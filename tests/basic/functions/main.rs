@@ -61,18 +61,15 @@ async fn function_returns_its_result_or_its_error(nodes: [Network; 3]) {
     within(secs(20), "a handler", caller.when().online()).await;
     assert_eq!(called(&caller, 7).await.unwrap(), 107);
     let error = called(&caller, 0).await.unwrap_err();
-    assert!(
-        matches!(&error, CallError::Application(why) if why == "nothing to count"),
-        "{error:?}"
-    );
+    std::assert_matches!(&error, CallError::Application(why) if why == "nothing to count");
     let error = called(&caller, 1).await.unwrap_err();
-    assert!(matches!(error, CallError::HandlerFailed), "{error:?}");
+    std::assert_matches!(error, CallError::HandlerFailed);
     let stats = handler.stats();
     assert_eq!((stats.served(), stats.failed(), stats.inflight()), (2, 1, 0));
     assert_eq!(caller.candidates(), [nodes[0].local().id()]);
     let again = nodes[0].functions().handler().with_function_id("tests.count");
     let again = again.serve(async |number: u64, _| Ok::<u64, String>(number));
-    assert!(matches!(again, Err(BuilderError::AlreadyExists)));
+    std::assert_matches!(again, Err(BuilderError::AlreadyExists));
 }
 
 mod text {
@@ -106,12 +103,12 @@ async fn annotated_function_is_served_and_called([a, b]: [Network; 2]) {
     let shout = within(secs(20), "a handler", text::shout::online_caller(&b)).await;
     assert_eq!(shout.call("hello".into()).await.unwrap(), "HELLO");
     let silent = shout.call(String::new()).await;
-    assert!(matches!(silent, Err(CallError::Application(text::Silent))), "{silent:?}");
+    std::assert_matches!(silent, Err(CallError::Application(text::Silent)));
 
     let _serving = text::load::serve(&b).unwrap();
     let load = within(secs(20), "a handler", text::load::online_caller(&a)).await;
     let refused = load.call_with_timeout("7".into(), secs(2)).await;
-    assert!(matches!(refused, Err(CallError::Rejected(_))), "{refused:?}");
+    std::assert_matches!(refused, Err(CallError::Rejected(_)));
     a.discovery().add_tags("loader");
     assert_eq!(within(secs(20), "a number", load.call("7".into())).await.unwrap(), 7);
     let error = load.call("seven".into()).await.unwrap_err();
@@ -126,7 +123,7 @@ async fn annotated_function_is_served_and_called([a, b]: [Network; 2]) {
 async fn call_waits_for_a_handler(nodes: [Network; 2]) {
     let caller = caller(&nodes[0]);
     let none = caller.call_with_timeout(5, secs(3));
-    assert!(matches!(within(secs(5), "the end", none).await, Err(CallError::Unavailable)));
+    std::assert_matches!(within(secs(5), "the end", none).await, Err(CallError::Unavailable));
     let waiting = tokio::spawn({
         let caller = caller.clone();
         async move { caller.call(5).await }
@@ -247,7 +244,7 @@ async fn call_ends_when_its_ticket_expires(nodes: [Network; 2]) {
     sleep(secs(5)).await;
     nodes[1].discovery().remove_tickets_of(key.class());
     let ended = within(secs(3), "the end", call).await.unwrap();
-    assert!(matches!(ended, Err(CallError::Rejected(_))), "{ended:?}");
+    std::assert_matches!(ended, Err(CallError::Rejected(_)));
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
@@ -298,7 +295,7 @@ async fn dropped_call_cancels_its_handler(nodes: [Network; 2]) {
     let handler = handler.unwrap();
     let caller = caller(&nodes[1]);
     let late = caller.call_with_timeout(5, secs(3));
-    assert!(matches!(within(secs(9), "the end", late).await, Err(CallError::Timeout)));
+    std::assert_matches!(within(secs(9), "the end", late).await, Err(CallError::Timeout));
     let dropped = tokio::time::timeout(secs(3), caller.call(5)).await;
     assert!(dropped.is_err());
     eventually(secs(2), "the end of both", || handler.stats().inflight() == 0).await;
@@ -318,7 +315,7 @@ async fn callers_and_handlers_choose_each_other(nodes: [Network; 3]) {
         caller.require_caller_ticket(key.clone()).build()
     };
     let refused = closed(&nodes[1]).call_with_timeout(1, secs(5)).await;
-    assert!(matches!(refused, Err(CallError::Rejected(_))), "{refused:?}");
+    std::assert_matches!(refused, Err(CallError::Rejected(_)));
     let ticket = key.issue(&nodes[1].local().id(), Expiration::Never);
     nodes[1].discovery().add_ticket(ticket).unwrap();
     assert_eq!(within(secs(10), "an answer", closed(&nodes[1]).call(1)).await.unwrap(), 1);
@@ -333,7 +330,11 @@ async fn callers_and_handlers_choose_each_other(nodes: [Network; 3]) {
     let other =
         nodes[2].functions().caller::<u64, String, String>().with_function_id("tests.count");
     let other = other.build().call_with_timeout(2, secs(5)).await;
-    assert!(matches!(other, Err(CallError::Rejected(_))), "its answer is another type: {other:?}");
+    std::assert_matches!(
+        other,
+        Err(CallError::Rejected(_)),
+        "its answer is another type: {other:?}"
+    );
 }
 
 #[mosaik::network_test(sim)]
@@ -369,6 +370,6 @@ async fn closure_with_string_errors_can_use_the_question_mark([a, b]: [Network; 
     let _handler = parse::serve_with(&a, decrement).unwrap();
     for (text, expected) in [("x", "invalid digit found in string"), ("0", "too small")] {
         let error = parse::caller(&b).call(text.into()).await.unwrap_err();
-        assert!(matches!(&error, CallError::Application(it) if it.as_str() == expected), "{error}");
+        std::assert_matches!(&error, CallError::Application(it) if it.as_str() == expected);
     }
 }

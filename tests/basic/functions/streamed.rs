@@ -45,12 +45,12 @@ async fn function_streams_any_number_of_items([a, b]: [Network; 2]) {
     let many = all(caller.stream((0, 200_000)).await.unwrap()).await;
     assert!(many.into_iter().eq(0..200_000));
     let backwards = caller.stream((2, 1)).await;
-    assert!(matches!(backwards, Err(CallError::Application(Backwards))), "{backwards:?}");
+    std::assert_matches!(backwards, Err(CallError::Application(Backwards)));
     assert_eq!((serving.stats().served(), serving.stats().failed()), (4, 0));
     let list = b.functions().caller::<(u64, u64), Vec<u64>, Backwards>();
     let list = list.with_function_id(range::ID).build();
     let refused = within(secs(20), "a refusal", list.call((1, 2))).await;
-    assert!(matches!(refused, Err(CallError::Rejected(_))), "a list is no stream: {refused:?}");
+    std::assert_matches!(refused, Err(CallError::Rejected(_)), "a list is no stream: {refused:?}");
 }
 
 type Count = Caller<(), Streamed<u64>>;
@@ -91,7 +91,7 @@ async fn streaming_handler_follows_backpressure_and_ends_with_its_caller([a, b]:
         }
     });
     let last = last.await;
-    assert!(matches!(last, Some(Err(CallError::HandlerFailed))), "{last:?}");
+    std::assert_matches!(last, Some(Err(CallError::HandlerFailed)));
     assert!(numbers.next().await.is_none());
 }
 
@@ -122,7 +122,7 @@ async fn response_stream_ends_when_the_ticket_is_lost([a, b]: [Network; 2]) {
     let rest = within(secs(3), "the end", ticks.collect::<Vec<_>>()).await;
     assert!(rest.len() < 25, "{}", rest.len());
     let last = rest.last();
-    assert!(matches!(last, Some(Err(CallError::Rejected(_)))), "{last:?}");
+    std::assert_matches!(last, Some(Err(CallError::Rejected(_))));
 }
 
 #[mosaik::network_test(sim, seed = 1)]

@@ -150,7 +150,7 @@ async fn unencodable_or_oversized_command_is_returned(nodes: [Network; 3]) {
         other => panic!("{other:?}"),
     }
     let fed = within(secs(5), "a refusal", group.feed(Word(String::new()))).await;
-    assert!(matches!(fed, Err(CommandError::Encoding(..))), "{fed:?}");
+    std::assert_matches!(fed, Err(CommandError::Encoding(..)));
     let large = Word("x".repeat(LIMIT));
     match within(secs(5), "a refusal", group.execute(large.clone())).await {
         Err(CommandError::TooLarge { commands, size, limit }) => {
@@ -162,7 +162,7 @@ async fn unencodable_or_oversized_command_is_returned(nodes: [Network; 3]) {
     // Together they are, although neither is.
     let halves = [Word("x".repeat(LIMIT / 2)), Word("y".repeat(LIMIT / 2))];
     let fed = within(secs(5), "a refusal", group.feed_many(halves)).await;
-    assert!(matches!(fed, Err(CommandError::TooLarge { .. })), "{fed:?}");
+    std::assert_matches!(fed, Err(CommandError::TooLarge { .. }));
     // However small they are.
     match within(secs(5), "a refusal", group.execute_many(vec![Word("a".into()); 65_537])).await {
         Err(CommandError::TooMany { commands, limit }) => {

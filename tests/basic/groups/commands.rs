@@ -137,8 +137,8 @@ async fn empty_batch_is_refused_and_takes_no_index(node: Network) {
     let group = join(&node);
     all_online([&group]).await;
     let none = group.execute_many([]).await;
-    assert!(matches!(none, Err(CommandError::NoCommands)), "{none:?}");
-    assert!(matches!(group.feed_many([]).await, Err(CommandError::NoCommands)));
+    std::assert_matches!(none, Err(CommandError::NoCommands));
+    std::assert_matches!(group.feed_many([]).await, Err(CommandError::NoCommands));
     let first = within(LIMIT, "a command", group.execute(1)).await.unwrap();
     assert_eq!(first, 1);
 }
@@ -149,13 +149,13 @@ async fn commands_and_strong_queries_fail_without_a_leader(nodes: [Network; 2]) 
     let groups = nodes.each_ref().map(|node| join_strict(node, 3));
     let begun = Instant::now();
     let many = within(LIMIT, "a refusal", groups[0].execute_many([5, 6])).await;
-    assert!(matches!(many, Err(CommandError::Offline(back, _)) if back == [5, 6]));
+    std::assert_matches!(many, Err(CommandError::Offline(back, _)) if back == [5, 6]);
     // The wait lasts for `forward_timeout`.
     assert!((secs(1)..Duration::from_millis(1_100)).contains(&begun.elapsed()));
     let fed = within(LIMIT, "a refusal", groups[1].feed(7)).await;
-    assert!(matches!(fed, Err(CommandError::Offline(back, _)) if back == [7]));
+    std::assert_matches!(fed, Err(CommandError::Offline(back, _)) if back == [7]);
     let strong = within(LIMIT, "a refusal", groups[0].query((), Consistency::Strong)).await;
-    assert!(matches!(strong, Err(QueryError::Offline(..))));
+    std::assert_matches!(strong, Err(QueryError::Offline(..)));
     let weak = within(LIMIT, "an answer", groups[0].query((), Consistency::Weak)).await.unwrap();
     assert_eq!((*weak, weak.at_position), (0, Index(0)));
 }
@@ -171,7 +171,7 @@ async fn pending_calls_fail_when_the_last_handle_is_dropped(node: Network) {
     drop(group);
     assert!(is_terminated(&within(LIMIT, "the end", command).await));
     let query = within(LIMIT, "the end", query).await;
-    assert!(matches!(query, Err(QueryError::GroupTerminated)), "{query:?}");
+    std::assert_matches!(query, Err(QueryError::GroupTerminated));
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 3)]
@@ -185,7 +185,7 @@ async fn group_ends_with_its_node(nodes: [Network; 2]) {
         assert!(is_terminated(&within(LIMIT, "the end", group.execute(1)).await));
         assert!(is_terminated(&within(LIMIT, "the end", group.feed(1)).await));
         let query = within(LIMIT, "the end", group.query((), Consistency::Strong)).await;
-        assert!(matches!(query, Err(QueryError::GroupTerminated)), "{query:?}");
+        std::assert_matches!(query, Err(QueryError::GroupTerminated));
     }
 }
 

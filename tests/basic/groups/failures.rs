@@ -104,7 +104,7 @@ async fn commands_around_one_that_panics_are_applied_once(nodes: [Network; 3]) {
     let [before, bad, after] = calls;
     assert_eq!(within(secs(5), "an answer", before).await.unwrap().unwrap(), 13);
     let bad = within(secs(5), "an answer", bad).await.unwrap();
-    assert!(matches!(bad, Err(CommandError::Panicked { index, .. }) if index == 14), "{bad:?}");
+    std::assert_matches!(bad, Err(CommandError::Panicked { index, .. }) if index == 14);
     assert_eq!(within(secs(5), "an answer", after).await.unwrap().unwrap(), 15);
     let expected: Vec<u64> = (1..=12).chain([1, 2]).collect();
     assert_eq!(all_equal(&groups).await, expected);

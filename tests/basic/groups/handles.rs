@@ -77,7 +77,7 @@ async fn join_validates_unchecked_timeouts(node: Network) {
     let mut config = ConsensusConfig::fast();
     config.heartbeat_interval = std::time::Duration::MAX;
     let refused = builder(&node).with_consensus_config(config).try_join();
-    assert!(matches!(refused, Err(JoinError::Consensus(_))), "{refused:?}");
+    std::assert_matches!(refused, Err(JoinError::Consensus(_)));
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 1)]
@@ -91,7 +91,7 @@ async fn group_that_cannot_be_announced_is_not_joined(node: Network) {
         }
     }
     let refused = builder(&node).try_join();
-    assert!(matches!(refused, Err(JoinError::NotAnnounced(_))), "{refused:?}");
+    std::assert_matches!(refused, Err(JoinError::NotAnnounced(_)));
 }
 
 #[mosaik::network_test(sim, seed = 1, seeds = 1)]
@@ -107,10 +107,10 @@ async fn join_fails_after_the_network_ends(node: Network) {
 async fn is_over(group: &Group<Counter>) {
     for consistency in [Weak, Strong] {
         let asked = group.query((), consistency).await;
-        assert!(matches!(asked, Err(QueryError::GroupTerminated)), "{asked:?}");
+        std::assert_matches!(asked, Err(QueryError::GroupTerminated));
     }
     let executed = group.execute(1).await;
-    assert!(matches!(executed, Err(CommandError::GroupTerminated)), "{executed:?}");
+    std::assert_matches!(executed, Err(CommandError::GroupTerminated));
     assert_eq!(group.step_down().await, Err(OperateError::GroupTerminated));
     assert_eq!(group.leave().await, Err(OperateError::GroupTerminated));
     assert!(group.when().offline().now_or_never().is_some());

@@ -77,6 +77,6 @@ async fn transfer_to_a_voter_that_has_just_crashed_holds_no_write(nodes: [Networ
     let transfer = within(secs(10), "the refusal", leader.transfer_to(nodes[crashed].local().id()));
     let (transfer, write) = tokio::join!(transfer, write);
 
-    assert!(matches!(transfer, Err(OperateError::Unsuitable(..))), "{transfer:?}");
+    std::assert_matches!(transfer, Err(OperateError::Unsuitable(..)));
     assert!(write < secs(1) / 5, "{write:?}");
 }

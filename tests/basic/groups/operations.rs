@@ -38,7 +38,7 @@ async fn lone_member_cannot_step_down(node: Network) {
     within(secs(20), "its start", group.when().online()).await;
     let me = node.local().id();
     let refused = within(secs(5), "a refusal", group.step_down()).await;
-    assert!(matches!(refused, Err(OperateError::Unsuitable(peer, _)) if peer == me), "{refused:?}");
+    std::assert_matches!(refused, Err(OperateError::Unsuitable(peer, _)) if peer == me);
 }
 
 #[mosaik::network_test(sim, seed = 1)]
@@ -54,10 +54,7 @@ async fn leadership_transfers_only_to_the_target(nodes: [Network; 4]) {
     }
     let leader = one_leader(&groups).await;
     let stranger = within(secs(5), "a refusal", groups[leader].transfer_to(ids[3])).await;
-    assert!(
-        matches!(stranger, Err(OperateError::Unsuitable(peer, _)) if peer == ids[3]),
-        "{stranger:?}"
-    );
+    std::assert_matches!(stranger, Err(OperateError::Unsuitable(peer, _)) if peer == ids[3]);
     let other = groups[(leader + 1) % 3].transfer_to(ids[leader]);
     assert_eq!(within(secs(5), "a refusal", other).await, Err(OperateError::NotLeader));
     assert!(groups[leader].is_leader());
@@ -72,10 +69,7 @@ async fn leadership_transfer_to_a_silent_member_fails(nodes: [Network; 3]) {
     nodes.crash(silent);
     // The transfer fails whether the crash is detected before or during it.
     let answer = within(secs(20), "an answer", groups[leader].transfer_to(ids[silent])).await;
-    assert!(
-        matches!(answer, Err(OperateError::Unsuitable(..) | OperateError::Timeout)),
-        "{answer:?}"
-    );
+    std::assert_matches!(answer, Err(OperateError::Unsuitable(..) | OperateError::Timeout));
     let left: Vec<_> = (0..3).filter(|place| *place != silent).collect();
     let left: Vec<_> = left.into_iter().map(|place| groups[place].clone()).collect();
     one_leader(&left).await;
@@ -102,7 +96,10 @@ async fn evicted_member_rejoins_as_a_new_member(nodes: [Network; 3]) {
     let own = within(secs(5), "its command", groups[out].execute(1)).await.unwrap();
     assert_eq!(*own, 2);
     let gone = groups[leader].evict(SecretKey::generate().public());
-    assert!(matches!(within(secs(5), "a refusal", gone).await, Err(OperateError::Unsuitable(..))));
+    std::assert_matches!(
+        within(secs(5), "a refusal", gone).await,
+        Err(OperateError::Unsuitable(..))
+    );
 }
 
 #[mosaik::network_test(sim, seed = 1)]
@@ -183,10 +180,7 @@ async fn voter_needed_for_a_quorum_is_not_evicted(nodes: [Network; 3]) {
     // Until it is missed.
     pass(secs(2)).await;
     let refused = within(secs(5), "a refusal", groups[leader].evict(ids[out])).await;
-    assert!(
-        matches!(refused, Err(OperateError::Unsuitable(peer, _)) if peer == ids[out]),
-        "{refused:?}"
-    );
+    std::assert_matches!(refused, Err(OperateError::Unsuitable(peer, _)) if peer == ids[out]);
     assert!(groups[leader].bonds().contains_peer(&ids[out]));
     within(secs(5), "a command", groups[leader].execute(1)).await.unwrap();
 }

@@ -21,7 +21,7 @@ async fn stands_still(group: &Group<Counter>) {
     let Err(CommandError::Offline(back, cause)) = refused else { panic!("{refused:?}") };
     assert_eq!((back, cause.refusal()), (vec![1_000], Some(MemberRefusal::Offline)));
     let strong = within(secs(5), "a refusal", group.query((), Consistency::Strong)).await;
-    assert!(matches!(strong, Err(QueryError::Offline(..))));
+    std::assert_matches!(strong, Err(QueryError::Offline(..)));
     group.query((), Consistency::Weak).await.unwrap();
 }
 

@@ -224,7 +224,7 @@ async fn without_a_quorum_of_valid_tickets_the_group_is_offline_until_they_are_r
         assert!(!is_online(group));
         assert_eq!(group.bonds().len(), 2, "the bonds stay");
         let refused = within(secs(5), "a refusal", group.execute(1)).await;
-        assert!(matches!(refused, Err(CommandError::Offline(..))), "{refused:?}");
+        std::assert_matches!(refused, Err(CommandError::Offline(..)));
     }
     pass(secs(20)).await;
     assert!(groups.iter().all(|group| !is_online(group) && group.bonds().len() == 2));

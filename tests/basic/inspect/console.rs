@@ -141,9 +141,9 @@ async fn console_refuses_other_hosts_other_methods_and_missing_tokens() {
         assert!(line.contains(status), "{request}, {headers}: {line}");
     }
     let taken = Console::serve(&node, on_loopback().with_address(console.address()));
-    assert!(matches!(taken, Err(ConsoleError::Bind { .. })));
+    std::assert_matches!(taken, Err(ConsoleError::Bind { .. }));
     let short = Console::serve(&node, on_loopback().with_token("short"));
-    assert!(matches!(short, Err(ConsoleError::BadToken)));
+    std::assert_matches!(short, Err(ConsoleError::BadToken));
 }
 
 #[test]

@@ -59,7 +59,7 @@ async fn backup_and_a_restore_may_outlast_the_timeout_of_a_request(nodes: [Netwo
     within(secs(10), "the other member", new[1].when().reaches(new[0].version())).await;
     assert_eq!((new[1].len(), new[1].get(&2)), (3, old[0].get(&2)));
     let refusal = refused(restore(0, &backup).await);
-    assert!(matches!(refusal, InspectRefusal::Failed(_, FailureKind::NotNew)));
+    std::assert_matches!(refusal, InspectRefusal::Failed(_, FailureKind::NotNew));
     assert!(refusal.to_string().contains("has a state already"));
 
     for stage in [BackupStage::Receiving, BackupStage::Sending, BackupStage::Replicating] {

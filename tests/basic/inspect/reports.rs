@@ -139,10 +139,7 @@ async fn link_is_measured(nodes: [Network; 2]) {
 
     nodes.crash(1);
     let error = inspector.ping(peer).await.unwrap_err();
-    assert!(
-        matches!(error, InspectError::Interrupted(_) | InspectError::Unreachable(_)),
-        "{error:?}"
-    );
+    std::assert_matches!(error, InspectError::Interrupted(_) | InspectError::Unreachable(_));
 }
 
 /// The command of the release before refuses a report with further bytes.

@@ -41,7 +41,7 @@ async fn closed_group_is_reported_and_opens_only_with_its_key(mut nodes: [Networ
     let group = only_group(&nodes).await;
     assert!(!group.is_closed(), "{group:?}");
     assert_eq!(group.results[&leader].recomputed, Some((1, 1)));
-    assert!(matches!(refused(accept(key).await), InspectRefusal::Failed(..)));
+    std::assert_matches!(refused(accept(key).await), InspectRefusal::Failed(..));
 }
 
 #[mosaik::network_test(sim, seed = 1)]

@@ -119,7 +119,7 @@ async fn variants_after_a_skipped_one_round_trip([a, b]: [Network; 2]) {
         assert_eq!(map.get(&key), Some(command));
     }
     let refused = producer.send(Command::Internal(Instant::now())).await;
-    assert!(matches!(refused, Err(SendError::Encoding(..))), "{refused:?}");
+    std::assert_matches!(refused, Err(SendError::Encoding(..)));
 }
 
 #[mosaik::network_test(sim, seed = 1)]
@@ -128,9 +128,9 @@ async fn producer_of_values_that_do_not_round_trip_is_refused([node]: [Network; 
     let Err(BuilderError::Unreadable { reason, .. }) = refused else { panic!("{refused:?}") };
     assert!(reason.contains(FAULT) && reason.contains("`#[mosaik::data]`"), "{reason}");
     let by_name = node.streams().producer::<Action>().with_stream_id("tests.macros.action").build();
-    assert!(matches!(by_name, Err(BuilderError::Unreadable { .. })), "{by_name:?}");
+    std::assert_matches!(by_name, Err(BuilderError::Unreadable { .. }));
     let sent = Order::producer(&node).send(Order { actions: vec![Action::Stop] }).await;
-    assert!(matches!(sent, Err(SendError::Closed(Some(_)))), "{sent:?}");
+    std::assert_matches!(sent, Err(SendError::Closed(Some(_))));
 }
 
 #[mosaik::network_test(sim, seed = 1)]
@@ -150,7 +150,7 @@ async fn value_that_escapes_the_upfront_check_is_refused_on_send([a, b]: [Networ
         } else {
             let Err(SendError::Encoding(_, error)) = sent else { panic!("{sent:?}") };
             assert!(error.to_string().contains("`#[mosaik::data]`"), "{error}");
-            assert!(matches!(written, Err(collections::Error::Encoding(..))), "{written:?}");
+            std::assert_matches!(written, Err(collections::Error::Encoding(..)));
         }
     }
     assert_eq!(map.len(), 1);
@@ -231,7 +231,7 @@ async fn every_write_method_refuses_unreadable_values([node]: [Network; 1]) {
 async fn collection_refuses_values_that_do_not_round_trip([node]: [Network; 1]) {
     let map = Map::<u8, Action>::new(&node, "tests.macros.actions");
     let written = within(secs(20), "a refusal", map.insert(1, Action::Stop)).await;
-    assert!(matches!(written, Err(collections::Error::Failed(_))), "{written:?}");
+    std::assert_matches!(written, Err(collections::Error::Failed(_)));
     assert_eq!(map.get(&1), None);
 }
 
@@ -254,5 +254,5 @@ async fn response_that_does_not_round_trip_is_an_error([node]: [Network; 1]) {
     let answered = within(secs(20), "an answer", group.next(false)).await;
     assert_eq!(answered.unwrap(), Job { id: Checksummed(7), action: Action::Start });
     let answered = within(secs(20), "an answer", group.next(true)).await;
-    assert!(matches!(answered, Err(CommandError::Undecodable { .. })), "{answered:?}");
+    std::assert_matches!(answered, Err(CommandError::Undecodable { .. }));
 }

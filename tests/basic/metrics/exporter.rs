@@ -14,7 +14,7 @@ async fn port_in_use_is_a_clear_error_and_nothing_is_started() {
     let directory = tempfile::tempdir().unwrap();
     let builder = || lone(&unique_name()).data_dir(directory.path());
     let error = builder().with_prometheus_addr(taken).build().await.unwrap_err();
-    assert!(matches!(error, Error::Prometheus(_)), "{error:?}");
+    std::assert_matches!(error, Error::Prometheus(_));
     let text = error.to_string();
     for part in [taken.to_string().as_str(), "in use", "choose a free address"] {
         assert!(text.contains(part), "{text}");
@@ -49,7 +49,7 @@ async fn network_that_fails_to_start_frees_its_address() {
     let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let outside = "203.0.113.7:1".parse().unwrap();
     let failed = lone(&unique_name()).open().with_prometheus_addr(free).bind(outside).build().await;
-    assert!(matches!(failed, Err(Error::Bind(_))), "{failed:?}");
+    std::assert_matches!(failed, Err(Error::Bind(_)));
     drop(TcpListener::bind(free).expect("the port is free again"));
 }
 

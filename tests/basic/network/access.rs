@@ -84,7 +84,7 @@ async fn unguarded_node_refuses_each_setting_for_other_machines() {
     ] {
         let error = builder.build().await.unwrap_err();
         let text = error.to_string();
-        assert!(matches!(error, Error::Unguarded { .. }), "{text}");
+        std::assert_matches!(error, Error::Unguarded { .. }, "{text}");
         assert!(
             [action, "mosaik new-id", "--open"].iter().all(|words| text.contains(words)),
             "{text}"
@@ -140,7 +140,7 @@ async fn unguarded_node_refuses_a_directory_that_remembers_other_machines() {
 
     remember(elsewhere());
     let error = builder.clone().build().await.unwrap_err();
-    assert!(matches!(error, Error::UnguardedPeers { .. }), "{error}");
+    std::assert_matches!(error, Error::UnguardedPeers { .. });
     assert!(error.to_string().contains("MOSAIK_OPEN=true"), "{error}");
 
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
@@ -178,6 +178,6 @@ async fn empty_secret_is_an_error() {
         named().with_rotated_keys("ledger", RotatedKeys::new("")),
     ] {
         let refused = builder.build().await;
-        assert!(matches!(refused, Err(Error::EmptySecret { .. })), "{refused:?}");
+        std::assert_matches!(refused, Err(Error::EmptySecret { .. }));
     }
 }

@@ -30,10 +30,7 @@ async fn invalid_addresses_are_refused_before_startup() {
     let node = lone(&unique_name());
     let port = |port: u16| ([127, 0, 0, 1], port).into();
     let twice = node.clone().bind(port(1)).build().await;
-    assert!(
-        matches!(twice, Err(NetworkError::Bind(BindError::InvalidAddress { .. }))),
-        "{twice:?}"
-    );
+    std::assert_matches!(twice, Err(NetworkError::Bind(BindError::InvalidAddress { .. })));
     let config = TransportConfig::default().with_idle_timeout(Duration::from_millis(500));
     let refused = node.with_transport(config).build().await;
     let late = matches!(

@@ -9,7 +9,7 @@ async fn data_directory_keeps_the_node_id() {
     let first = lone(&name).data_dir(dir.path()).build().await.unwrap();
     let id = first.local().id();
     let taken = lone(&name).data_dir(dir.path()).build().await;
-    assert!(matches!(taken, Err(Error::DataDirInUse { .. })), "{taken:?}");
+    std::assert_matches!(taken, Err(Error::DataDirInUse { .. }));
     within(secs(5), "the shutdown", first.shutdown()).await;
     let second = lone(&name).data_dir(dir.path()).build().await.unwrap();
     assert_eq!(second.local().id(), id);
@@ -29,14 +29,14 @@ async fn port_in_use_is_a_clear_error() {
     let taken = *first.local().addr().ip_addrs().next().expect("it is bound");
     let second = Network::builder(name.as_str()).offline().bind(taken).build().await;
     let error = second.expect_err("the port is taken");
-    assert!(matches!(error, Error::Bind(_)), "{error:?}");
+    std::assert_matches!(error, Error::Bind(_));
     assert!(error.to_string().contains("in use"), "{error}");
 }
 
 #[tokio::test]
 async fn network_must_be_named() {
     let unnamed = mosaik::network::NetworkBuilder::default().offline().build().await;
-    assert!(matches!(unnamed, Err(Error::MissingNetworkId)));
+    std::assert_matches!(unnamed, Err(Error::MissingNetworkId));
 }
 
 #[tokio::test]
@@ -53,7 +53,7 @@ async fn address_that_nobody_can_dial_is_not_advertised() {
     for text in ["0.0.0.0:4433", "[::]:4433", "203.0.113.7:0"] {
         let address = text.parse().unwrap();
         let refused = lone(&unique_name()).advertise(address).build().await;
-        assert!(matches!(refused, Err(Error::Advertised { address: it }) if it == address));
+        std::assert_matches!(refused, Err(Error::Advertised { address: it }) if it == address);
     }
 }
 

@@ -22,7 +22,7 @@ async fn duplicate_key_stops_one_node_with_an_error_and_ends_its_handles() {
         }
     });
     let (stopped, is_first) = stopped.await;
-    assert!(matches!(stopped, Err(Error::Superseded)), "{stopped:?}");
+    std::assert_matches!(stopped, Err(Error::Superseded));
     let (gone, stays) = if is_first { (first, second) } else { (second, first) };
     assert_eq!(gone.running_tasks(), 0);
     stays.discovery().add_tags("here");

@@ -58,7 +58,7 @@ async fn third_panic_of_a_stage_and_first_of_the_command_fail_the_item(nodes: [N
     let in_command = pipeline.submit(PANICS).await.unwrap();
     assert_applied(&members[0], submit(&pipeline, 0..40).await).await;
 
-    assert!(matches!(cause_of(in_stage, BAD).await, ItemFailure::Panicked { .. }));
+    std::assert_matches!(cause_of(in_stage, BAD).await, ItemFailure::Panicked { .. });
     assert_eq!(handler.unwrap().stats().failed(), 3);
     assert!(
         cause_of(in_command, PANICS).await.to_string().contains("panicked and changed nothing")
@@ -105,7 +105,7 @@ async fn deadly_item_costs_three_handlers_and_no_other_item(nodes: [Network; 8])
     }
 
     let _handler = check::serve(&nodes[7]);
-    assert!(matches!(cause_of(deadly, BAD).await, ItemFailure::HandlersLost { .. }));
+    std::assert_matches!(cause_of(deadly, BAD).await, ItemFailure::HandlersLost { .. });
     assert_applied(&members[0], receipts).await;
 }
 
@@ -118,11 +118,9 @@ async fn function_at_the_end_that_keeps_failing_leaves_the_outcome_unknown(nodes
     });
 
     let outcomes = join_all(submit(&archive::open(&nodes[1]), 0..2).await).await;
-    assert!(
-        matches!(
-            outcomes[..],
-            [Err(ItemError::Unknown { item: 0, .. }), Err(ItemError::Unknown { item: 1, .. })]
-        ),
+    std::assert_matches!(
+        outcomes[..],
+        [Err(ItemError::Unknown { item: 0, .. }), Err(ItemError::Unknown { item: 1, .. })],
         "{outcomes:?}"
     );
 }

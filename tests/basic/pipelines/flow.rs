@@ -155,7 +155,7 @@ async fn builder_needs_no_macro_and_keeps_the_requirements_of_a_stage(nodes: [Ne
 
     let ticket = mosaik_tests::tickets::ticket(&nodes[1], DOOR, mosaik::tickets::Expiration::Never);
     nodes[1].discovery().add_ticket(ticket).unwrap();
-    assert!(matches!(receipt.await, Ok(ChainReply::Submit(0))));
+    std::assert_matches!(receipt.await, Ok(ChainReply::Submit(0)));
     assert_eq!(members[1].all().await.unwrap(), [7]);
 }
 
@@ -172,10 +172,7 @@ async fn unsuitable_group_refuses_items_at_once(nodes: [Network; 4]) {
         (admit::open(&nodes[0], &members[0].once("key")), "`once`"),
     ] {
         let error = pipeline.submit(5).await.unwrap_err();
-        assert!(
-            matches!(error, SubmitError::Unusable(5, reason) if reason.contains(advice)),
-            "{error}"
-        );
+        std::assert_matches!(error, SubmitError::Unusable(5, reason) if reason.contains(advice));
     }
 }
 

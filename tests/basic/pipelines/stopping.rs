@@ -13,7 +13,7 @@ async fn draining_source_refuses_new_items_and_serves_its_own(nodes: [Network; 4
     let receipts = submit(&pipeline, 0..1024).await;
 
     let program = async {
-        assert!(matches!(pipeline.submit(1024).await, Err(SubmitError::Stopping(1024))));
+        std::assert_matches!(pipeline.submit(1024).await, Err(SubmitError::Stopping(1024)));
         // A `?` ends the program here, which drops its handles.
         drop((handler, pipeline));
     };
@@ -70,12 +70,19 @@ async fn items_that_outlast_the_drain_get_true_receipts(nodes: [Network; 4]) {
         outcomes = join_all(receipts) => outcomes,
     };
 
-    assert!(matches!(outcomes[4], Err(ItemError::Failed { item: 4, .. })), "it has the key of 0");
-    assert!(matches!(outcomes[0], Err(ItemError::Failed { item: 0, cause: ItemFailure::Stopped })));
-    assert!(matches!(
+    std::assert_matches!(
+        outcomes[4],
+        Err(ItemError::Failed { item: 4, .. }),
+        "it has the key of 0"
+    );
+    std::assert_matches!(
+        outcomes[0],
+        Err(ItemError::Failed { item: 0, cause: ItemFailure::Stopped })
+    );
+    std::assert_matches!(
         outcomes[1],
         Err(ItemError::Unknown { item: 1, cause: ItemFailure::Stopped })
-    ));
+    );
     assert_eq!(log.count("pipeline tests.admit gives up 5 items"), 1);
 }
 

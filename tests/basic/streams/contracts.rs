@@ -15,7 +15,7 @@ async fn try_send_returns_the_item_without_subscribers() {
     let network = lone(&unique_name()).build().await.unwrap();
     let producer = network.streams().produce::<String>();
     let refused = producer.try_send("back".into());
-    assert!(matches!(refused, Err(SendError::Offline(text)) if text == "back"));
+    std::assert_matches!(refused, Err(SendError::Offline(text)) if text == "back");
 }
 
 #[tokio::test]
@@ -35,7 +35,7 @@ async fn try_send_returns_the_item_when_the_window_is_full() {
         }
     };
     let error = within(secs(30), "a full window", filling).await;
-    assert!(matches!(error, SendError::Full(back) if back == datum));
+    std::assert_matches!(error, SendError::Full(back) if back == datum);
 }
 
 #[tokio::test]
@@ -153,13 +153,11 @@ async fn second_producer_of_a_stream_shares_the_first() {
     let network = lone(&unique_name()).build().await.unwrap();
     let first = network.streams().producer::<u64>().build().unwrap();
     let second = network.streams().producer::<u64>().build();
-    assert!(
-        matches!(second, Err(BuilderError::AlreadyExists(ref p)) if p.stream_id() == first.stream_id())
-    );
+    std::assert_matches!(second, Err(BuilderError::AlreadyExists(ref p)) if p.stream_id() == first.stream_id());
     let other_type =
         network.streams().producer::<String>().with_stream_id(*first.stream_id()).build();
     let error = other_type.expect_err("one stream has one type");
-    assert!(matches!(error, BuilderError::TypeMismatch { .. }), "{error:?}");
+    std::assert_matches!(error, BuilderError::TypeMismatch { .. });
     assert!(error.to_string().contains("u64") && error.to_string().contains("String"), "{error}");
 }
 

@@ -263,7 +263,7 @@ async fn groups_and_functions_enforce_tokens(nodes: [Network; 2]) {
     pass(secs(62)).await;
     until("the end of the bond", || groups[0].bonds().is_empty()).await;
     let refused = caller.call_with_timeout(1, secs(3)).await;
-    assert!(matches!(refused, Err(CallError::Rejected(_))), "{refused:?}");
+    std::assert_matches!(refused, Err(CallError::Rejected(_)));
     show(&nodes[1], 600);
     until("a bond again", || groups.iter().all(|group| group.bonds().len() == 1)).await;
     assert_eq!(within(secs(10), "an answer", caller.call(1)).await.unwrap(), 1);

@@ -172,7 +172,7 @@ async fn tickets_that_are_too_large_are_refused_where_they_are_added(network: Ne
     discovery.add_ticket(of_size(40_000)).unwrap();
     let before = discovery.me();
     let error = discovery.add_ticket(of_size(30_000)).unwrap_err();
-    assert!(matches!(error, Error::TicketsTooLarge { limit: 65_536, .. }), "{error:?}");
+    std::assert_matches!(error, Error::TicketsTooLarge { limit: 65_536, .. });
     assert_eq!(discovery.me(), before);
     assert_eq!(discovery.me().tickets().len(), 1);
     // In the place of the other there is room for it.

@@ -106,7 +106,7 @@ async fn damaged_download_is_refused_and_the_next_refresh_succeeds() {
     store.add(COLLATERAL.as_bytes()).unwrap();
 
     vendor.lock().unwrap().is_damaged = true;
-    assert!(matches!(store.refresh(&downloader).await, Err(EndorsementError::Signature)));
+    std::assert_matches!(store.refresh(&downloader).await, Err(EndorsementError::Signature));
     vendor.lock().unwrap().is_damaged = false;
     assert_eq!(store.refresh(&downloader).await.unwrap(), 1);
 }

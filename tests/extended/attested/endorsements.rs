@@ -166,7 +166,11 @@ fn damaged_download_replaces_no_collateral_and_is_repeated() {
         let validator = Domain::validator().with_endorsements(store.clone());
         simulate(0, async |_| {
             let refreshed = store.refresh(&Download(damaged.to_string().into())).await;
-            assert!(matches!(refreshed, Err(EndorsementError::Signature)), "{part}: {refreshed:?}");
+            std::assert_matches!(
+                refreshed,
+                Err(EndorsementError::Signature),
+                "{part}: {refreshed:?}"
+            );
             assert!(check_ticket_now(&validator, &shown).is_ok(), "{part}");
             assert_eq!(store.refresh(&Download(revoking_collateral())).await.unwrap(), 1);
         });
@@ -225,7 +229,7 @@ fn older_collateral_replaces_nothing_in_memory_or_on_disk() {
     let store = Endorsements::open(&folder).unwrap();
     store.add(&newer.collateral()).unwrap();
     store.add(&TcbEvaluation::default().collateral()).unwrap();
-    assert!(matches!(store.add(b"notes"), Err(EndorsementError::Unknown)));
+    std::assert_matches!(store.add(b"notes"), Err(EndorsementError::Unknown));
     fs::write(folder.path().join("notes.txt"), "notes").unwrap();
     for store in [store, Endorsements::open(&folder).unwrap()] {
         assert_eq!(
@@ -277,7 +281,7 @@ fn failed_write_is_repeated_by_the_next_addition() {
     let store = Endorsements::open(&folder).unwrap();
     fs::remove_dir(&folder).unwrap();
     for _ in 0..2 {
-        assert!(matches!(store.add(&revoking_collateral()), Err(EndorsementError::File { .. })));
+        std::assert_matches!(store.add(&revoking_collateral()), Err(EndorsementError::File { .. }));
     }
     fs::create_dir(&folder).unwrap();
     store.add(&revoking_collateral()).unwrap();

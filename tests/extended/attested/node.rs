@@ -25,7 +25,7 @@ async fn missing_tee_interface_is_reported(node: Network) {
     node.tee().set_evidence_source(ConfigFs::at("/nowhere"));
     assert!(!node.tee().available());
     let error = node.tee().install_own_ticket().await.unwrap_err();
-    assert!(matches!(error, TeeError::Evidence(EvidenceError::Unsupported)));
+    std::assert_matches!(error, TeeError::Evidence(EvidenceError::Unsupported));
     assert_eq!(Guest::default().host(&node).platform(), Some(Platform::Snp));
 }
 
@@ -109,7 +109,7 @@ async fn hardware_that_hangs_times_out(node: Network) {
     let ((_release, hang), tee) = (mpsc::channel(), node.tee());
     tee.set_evidence_source(HangingSource(hang.into()));
     let (ticket, ()) = tokio::join!(biased; tee.ticket(), tokio::time::advance(secs(91)));
-    assert!(matches!(ticket, Err(TeeError::Evidence(EvidenceError::TimedOut))));
+    std::assert_matches!(ticket, Err(TeeError::Evidence(EvidenceError::TimedOut)));
 }
 
 #[test]

@@ -174,7 +174,7 @@ async fn service_is_upgraded_by_hand() {
     let _host = node.shards().host::<Newer>(key());
     within(secs(30), "the host", node.readiness().wait()).await.unwrap();
     let client = node.shards().client::<Newer>(key());
-    assert!(matches!(client.reset(0).await, Err(CommandError::NotYet(..))));
+    std::assert_matches!(client.reset(0).await, Err(CommandError::NotYet(..)));
 
     succeeds(&mut scores.mosaik("groups upgrade scores --yes")).await;
     for shard in 0..2 {

@@ -39,10 +39,10 @@ fn stored_map_with_other_types_fails_with_specific_advice() {
         let map = Map::<u64, String>::new(&node, "shop.stock");
         let failure = map.when().online().or_ended().await.unwrap_err();
         assert_eq!(map.failure().as_ref(), Some(&failure));
-        assert!(matches!(
+        std::assert_matches!(
             failure.cause(),
             FailureCause::Storage(StorageError::MachineSchema { .. })
-        ));
+        );
         let text = failure.to_string();
         assert!(text.starts_with("map shop.stock has ended on this node"), "{text}");
         assert!(text.contains(": in the value, ") && text.contains(" on disk; "), "{text}");
@@ -83,7 +83,7 @@ fn damaged_snapshot_makes_a_ready_node_unready_without_spinning() {
         let group = counter(&node, "key");
         let failure =
             within(secs(5), "the failure", group.when().online().or_ended()).await.unwrap_err();
-        assert!(matches!(failure.cause(), FailureCause::Storage(StorageError::Damaged { .. })));
+        std::assert_matches!(failure.cause(), FailureCause::Storage(StorageError::Damaged { .. }));
         assert_eq!(reasons(&node), failure.to_string());
         let started = Instant::now();
         for _ in 0..8 {

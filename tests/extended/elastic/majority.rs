@@ -39,7 +39,7 @@ async fn assert_heals(map: &Scores) {
 
 async fn assert_waits(map: &Scores) {
     sleep(secs(60)).await;
-    assert!(matches!(map.insert(9, 9).await, Err(Error::Offline(..))));
+    std::assert_matches!(map.insert(9, 9).await, Err(Error::Offline(..)));
 }
 
 #[track_caller]

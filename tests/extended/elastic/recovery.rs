@@ -11,7 +11,7 @@ fn strict(node: &Network, quorum: usize) -> Group<Counter> {
 #[mosaik::network_test(sim, seed = 1)]
 async fn strict_group_waits_for_recover_and_grows_again(mut nodes: [Network; 5]) {
     let mut groups = settled(nodes.iter().map(|node| strict(node, 5))).await;
-    assert!(matches!(groups[0].recover().await, Err(OperateError::Unsuitable(..))));
+    std::assert_matches!(groups[0].recover().await, Err(OperateError::Unsuitable(..)));
     nodes.partition(&[&[0], &[1, 2, 3, 4]]);
     add(&groups[1], 7).await;
     (2..5).for_each(|at| nodes.crash(at));

@@ -104,7 +104,7 @@ async fn dry_run_reports_the_caller_that_the_next_stage_refuses(server: Network,
 
     drop(handler);
     let _handler = serve(2, &server);
-    assert!(matches!(dry::caller(&user).call(()).await, Err(CallError::Rejected(_))));
+    std::assert_matches!(dry::caller(&user).call(()).await, Err(CallError::Rejected(_)));
 }
 
 #[mosaik::network_test(sim)]

@@ -35,16 +35,16 @@ async fn second_producer_fails_if_the_first_lacks_its_requirements(node: Network
     let _first = streams.producer_for::<East>().require_ticket(DryRun(staff())).build().unwrap();
 
     let second = streams.producer_for::<Private>().build();
-    assert!(matches!(
+    std::assert_matches!(
         second,
         Err(BuilderError::RequirementMismatch { option: "require_ticket", .. })
-    ));
-    assert!(matches!(West::producer(&node).try_send(1), Err(SendError::Closed(_))));
+    );
+    std::assert_matches!(West::producer(&node).try_send(1), Err(SendError::Closed(_)));
     assert_eq!(log.count("without this `require`"), 1);
 
-    assert!(matches!(East::producer(&node).try_send(1), Err(SendError::Offline(_))));
+    std::assert_matches!(East::producer(&node).try_send(1), Err(SendError::Offline(_)));
     let laxer = streams.producer::<u8>().with_stream_id("guards.bytes").build();
-    assert!(matches!(laxer, Err(BuilderError::AlreadyExists(_))));
+    std::assert_matches!(laxer, Err(BuilderError::AlreadyExists(_)));
 }
 
 #[mosaik::network_test(sim)]
@@ -58,7 +58,7 @@ async fn second_builder_with_requirements_of_its_own_gets_the_existing_producer(
         plain().require_ticket(staff()),
         streams.producer_for::<East>().require(has_label("billing")),
     ] {
-        assert!(matches!(second.build(), Err(BuilderError::AlreadyExists(_))));
+        std::assert_matches!(second.build(), Err(BuilderError::AlreadyExists(_)));
     }
 }
 
@@ -88,10 +88,7 @@ async fn second_member_fails_if_the_first_lacks_its_validators(node: Network) {
         (open().require_cursor_ticket(staff()), "require_cursor_ticket"),
     ] {
         let error = second.try_join().unwrap_err();
-        assert!(
-            matches!(error, JoinError::ConfigMismatch { field, .. } if field == option),
-            "{error}"
-        );
+        std::assert_matches!(error, JoinError::ConfigMismatch { field, .. } if field == option);
     }
     open().try_join().unwrap();
     open().admit_clients(customers()).try_join().unwrap();
@@ -210,5 +207,5 @@ async fn builder_takes_every_declared_option(node: Network) {
 #[mosaik::network_test(sim)]
 async fn builder_refuses_a_declared_disk_that_the_node_lacks(node: Network) {
     let joined = node.groups().with_key(key()).with_state_machine(Durable::default()).try_join();
-    assert!(matches!(joined, Err(JoinError::Storage(_))), "{joined:?}");
+    std::assert_matches!(joined, Err(JoinError::Storage(_)));
 }

@@ -45,7 +45,7 @@ async fn id_is_in_no_report_or_log_and_is_needed_to_read(nodes: [Network; 2]) {
     for group in [*payroll.group_id(), *salaries.group_id(), *set.group_id()] {
         let mut query = EntryQuery::default();
         let read = inspector.collection(peer, group, &query).await.unwrap().read().await;
-        assert!(matches!(read, Err(InspectError::Refused(InspectRefusal::WrongKey))), "{read:?}");
+        std::assert_matches!(read, Err(InspectError::Refused(InspectRefusal::WrongKey)));
 
         query.store_id = Some(UniqueId::from(ID));
         inspector.collection(peer, group, &query).await.unwrap().read().await.unwrap();

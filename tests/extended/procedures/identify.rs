@@ -54,5 +54,5 @@ async fn node_sends_its_id_only_to_its_network_and_in_fewer_bytes() {
         identify(&hurried().build().await.unwrap(), &nodes[1], true).await;
     assert!(id.is_none() && response < request / 5, "{response} for {request}");
     let other = hurried().secret("another").build().await.unwrap();
-    assert!(matches!(identify(&other, &nodes[1], false).await, (None, 1.., 0)));
+    std::assert_matches!(identify(&other, &nodes[1], false).await, (None, 1.., 0));
 }

@@ -58,7 +58,7 @@ async fn scrubs_during_a_split_lose_no_write(nodes: [Network; 3]) {
     maps[0].insert(0, 0).await.unwrap();
     maps[1].insert(1, 1).await.unwrap();
 
-    assert!(matches!(maps[0].scrub(KeptResponses::Keep).await, Err(OperateError::Split(_))));
+    std::assert_matches!(maps[0].scrub(KeptResponses::Keep).await, Err(OperateError::Split(_)));
     assert_eq!(maps[1].scrub(KeptResponses::Keep).await.unwrap().scrubbed.len(), 2);
 
     nodes.heal();

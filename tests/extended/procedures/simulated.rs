@@ -78,10 +78,10 @@ async fn keys_and_other_groups_survive_a_scrub_and_a_power_cut(mut nodes: [Netwo
     }
     let members = join(&nodes).await;
     assert_eq!(members[1].once(7_u8).pay(7).await.unwrap(), 7);
-    assert!(matches!(
+    std::assert_matches!(
         members[1].once(7_u8).pay(8).await,
         Err(CommandError::Once(_, OnceError::KeyReused))
-    ));
+    );
     let rates = Map::<u8, Vec<u8>>::new(&nodes[0], "bank.rates");
     rates.when().online().await;
     assert_eq!(rates.len(), 20);

@@ -39,7 +39,7 @@ async fn silent_peer_departs_and_is_rediscovered() {
     let a = lone(&name).with_discovery(impatient()).build().await.unwrap();
     let mut events = a.discovery().events();
     within(secs(5), "the dial", a.discovery().dial(process.ticket().clone())).await;
-    assert!(matches!(next(&mut events).await, Event::PeerDiscovered(entry) if *entry.id() == id));
+    std::assert_matches!(next(&mut events).await, Event::PeerDiscovered(entry) if *entry.id() == id);
     // Longer than `PURGE_AFTER`: it is kept as long as it announces.
     sleep(PURGE_AFTER + secs(1)).await;
     assert_eq!(events.try_recv(), Err(TryRecvError::Empty));
@@ -51,7 +51,7 @@ async fn silent_peer_departs_and_is_rediscovered() {
     assert!(silence > PURGE_AFTER / 2, "{silence:?}");
     assert!(silence < scaled(PURGE_AFTER + secs(1)), "{silence:?}");
     process.resume();
-    assert!(matches!(next(&mut events).await, Event::PeerDiscovered(entry) if *entry.id() == id));
+    std::assert_matches!(next(&mut events).await, Event::PeerDiscovered(entry) if *entry.id() == id);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

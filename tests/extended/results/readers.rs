@@ -184,9 +184,7 @@ async fn node_that_reads_first_can_still_join(nodes: [Network; 3]) {
 
     let other_start = v1::Till { total: 7, ..Default::default() };
     let refused = v1::Till::join_with(&nodes[0], key(), other_start).failure().unwrap();
-    assert!(
-        matches!(refused.cause(), FailureCause::Declaration(text) if text.contains("join it before"))
-    );
+    std::assert_matches!(refused.cause(), FailureCause::Declaration(text) if text.contains("join it before"));
 
     let members = nodes.each_ref().map(|node| v1::Till::join(node, key()));
     ready(&nodes).await;

@@ -62,7 +62,7 @@ async fn accepting_the_results_opens_a_closed_group_and_reports_the_range(mut no
     recomputed(&mut events, index).await;
     ready(&nodes).await;
     assert_eq!(follower.add(1).await.unwrap(), 202);
-    assert!(matches!(leader.accept_results().await, Err(OperateError::Unsuitable(..))));
+    std::assert_matches!(leader.accept_results().await, Err(OperateError::Unsuitable(..)));
     let is_confirmed = || tills.iter().all(|it| it.results_report().is_confirmed);
     eventually(secs(30), "the confirmation", is_confirmed).await;
 }

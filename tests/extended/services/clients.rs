@@ -32,12 +32,9 @@ async fn client_has_the_commands_and_queries_of_a_member(nodes: [Network; 4]) {
     assert_eq!((client.id(), members[0].bonds().len()), (members[0].id(), 2));
 
     let panicked = within(client.write(u64::MAX)).await;
-    assert!(matches!(panicked, Err(CommandError::Panicked { .. })), "{panicked:?}");
+    std::assert_matches!(panicked, Err(CommandError::Panicked { .. }));
     let panicked = within(client.line(9)).await;
-    assert!(
-        matches!(&panicked, Err(QueryError::Unanswerable(_, why)) if why.contains("panicked")),
-        "{panicked:?}"
-    );
+    std::assert_matches!(&panicked, Err(QueryError::Unanswerable(_, why)) if why.contains("panicked"));
     // A node may be a member and a client at once.
     assert_eq!(within(Journal::client(&nodes[1], key()).write(9)).await.unwrap(), 3);
     assert_eq!(within(members[1].write(10)).await.unwrap(), 4);
@@ -166,8 +163,8 @@ async fn client_needs_the_key_and_the_members_tickets_or_its_own_ticket(nodes: [
         Guarded::client_by_ticket(&nodes[5], group),
     ];
     for client in refused {
-        assert!(matches!(within(client.add()).await, Err(CommandError::Offline(..))));
-        assert!(matches!(within(client.total()).await, Err(QueryError::Offline(..))));
+        std::assert_matches!(within(client.add()).await, Err(CommandError::Offline(..)));
+        std::assert_matches!(within(client.total()).await, Err(QueryError::Offline(..)));
     }
     assert_eq!(within(Guarded::client(&nodes[3], key()).add()).await.unwrap(), 1);
     let client = Guarded::client_by_ticket(&nodes[4], group);
@@ -186,7 +183,7 @@ async fn group_without_clients_admits_nobody_by_its_id(nodes: [Network; 4]) {
     let Err(CommandError::Offline(_, cause)) = written else { panic!("{written:?}") };
     assert!(!cause.to_string().contains("no leader"), "{cause}");
     let read = within(client.query(JournalQuery::Lines {})).await;
-    assert!(matches!(read, Err(QueryError::Offline(_, of_query)) if of_query == cause));
+    std::assert_matches!(read, Err(QueryError::Offline(_, of_query)) if of_query == cause);
 }
 
 #[mosaik::network_test(sim, seed = 1)]
@@ -203,7 +200,7 @@ async fn client_of_a_group_in_a_zone_must_be_in_it(nodes: [Network; 3]) {
     within(member.when().online()).await;
     assert_eq!(*within(declare(1).client().execute(2)).await.unwrap(), 2);
     for outsider in [declare(2).client(), declare(2).client_by_ticket(*member.id())] {
-        assert!(matches!(within(outsider.execute(1)).await, Err(CommandError::Offline(..))));
+        std::assert_matches!(within(outsider.execute(1)).await, Err(CommandError::Offline(..)));
     }
 }
 

@@ -102,7 +102,7 @@ async fn client_is_offline_without_a_writer_and_holds_no_replica(nodes: [Network
     assert_eq!(writer.get(&1), Some(3));
     let owned = client.execute_many(vec![MapCommand::InsertWhileMember(1, 1)]).await;
     assert!(owned.unwrap_err().to_string().contains("is for members"));
-    assert!(matches!(client.once("a").clear().await, Err(Error::Once((), OnceError::Elastic))));
+    std::assert_matches!(client.once("a").clear().await, Err(Error::Once((), OnceError::Elastic)));
 }
 
 #[mosaik::network_test(sim, seed = 1)]
@@ -133,7 +133,7 @@ async fn topics_and_locks_serve_only_their_zone_and_ticket_holders(nodes: [Netwo
     within(locks(1).lock(1)).await.unwrap().unlock().await.unwrap();
     // One is outside of the zone, and the other has no ticket of a client.
     for refused in [2, 3] {
-        assert!(matches!(topic(refused).push(8).await, Err(Error::Offline(..))));
+        std::assert_matches!(topic(refused).push(8).await, Err(Error::Offline(..)));
         assert!(timeout(secs(20), topic(refused).after(Default::default()).next()).await.is_err());
         assert!(locks(refused).try_lock(1).await.is_err());
     }

@@ -53,7 +53,7 @@ async fn push_is_refused_and_nothing_is_trimmed_while_a_cursor_lags(nodes: [Netw
         errors.push(topic.push(mebibyte()).await.unwrap_err());
     }
     for error in errors {
-        assert!(matches!(error, Error::Full(..)), "{error}");
+        std::assert_matches!(error, Error::Full(..));
         assert!(error.to_string().contains(r#"the cursor "billing" is 64 MiB behind"#), "{error}");
     }
     assert_eq!(log.count("refuses pushes"), 1, "{}", log.lines());

@@ -405,7 +405,7 @@ async fn slow_clone_delays_neither_the_report_of_a_panic_nor_reads_and_is_report
     let archive = Archive::join(&node, key());
     within(archive.when().online()).await;
     archive.grow().await.unwrap();
-    assert!(matches!(archive.fail().await, Err(CommandError::Panicked { .. })));
+    std::assert_matches!(archive.fail().await, Err(CommandError::Panicked { .. }));
 
     let gate = GATE.lock().unwrap();
     let clones = GATED_CLONES.load(Relaxed);
@@ -495,13 +495,11 @@ async fn rebuild_leaves_outboxes_in_the_status_and_weak_queries_their_timeout() 
     eventually(secs(30), "the rebuild", || total(&bank).now_or_never().is_none()).await;
     assert_eq!(outboxes().await, before);
     let hurried = bank.with_timeout(Duration::from_millis(10));
-    assert!(
-        matches!(total(&hurried).await, Err(QueryError::Offline(_, cause)) if !cause.to_string().contains("no leader"))
-    );
+    std::assert_matches!(total(&hurried).await, Err(QueryError::Offline(_, cause)) if !cause.to_string().contains("no leader"));
 
     let waiting = total(&bank);
     drop(gate);
-    assert!(matches!(within(waiting).await.unwrap().result, RebuiltBankAnswer::Total(2)));
+    std::assert_matches!(within(waiting).await.unwrap().result, RebuiltBankAnswer::Total(2));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -573,9 +571,9 @@ async fn full_map_refuses_growth_and_allows_all_else(mut nodes: [Network; 4]) {
         maps[0].insert(key, value(1000)).await.unwrap();
     }
     for map in &maps {
-        assert!(matches!(map.insert(10, value(1000)).await, Err(Error::Full(..))));
+        std::assert_matches!(map.insert(10, value(1000)).await, Err(Error::Full(..)));
     }
-    assert!(matches!(client.insert(0, value(2000)).await, Err(Error::Full(..))));
+    std::assert_matches!(client.insert(0, value(2000)).await, Err(Error::Full(..)));
     client.insert(0, value(1000)).await.unwrap();
     maps[1].backup(&mut Vec::new()).await.unwrap();
     maps[1].remove(&1).await.unwrap();
@@ -596,15 +594,15 @@ async fn full_topic_repeats_the_response_to_a_key_and_full_queue_hands_out_jobs(
         open(&nodes, |node| Topic::new_with_config(node, "full", limited()), Topic::when).await;
     let first = topics[0].once("first").push(value(10_000)).await.unwrap();
     assert_eq!(topics[1].once("first").push(value(10_000)).await, Ok(first));
-    assert!(matches!(topics[1].once("first").push(value(9000)).await, Err(Error::Once(..))));
-    assert!(matches!(topics[1].once("second").push(value(9000)).await, Err(Error::Full(..))));
+    std::assert_matches!(topics[1].once("first").push(value(9000)).await, Err(Error::Once(..)));
+    std::assert_matches!(topics[1].once("second").push(value(9000)).await, Err(Error::Full(..)));
     topics[1].once("second").push(value(1)).await.unwrap();
 
     let queues =
         open(&nodes, |node| WorkQueue::new_with_config(node, "full", limited()), WorkQueue::when)
             .await;
     queues[0].push(value(10_485)).await.unwrap();
-    assert!(matches!(queues[0].push(value(1)).await, Err(Error::Full(..))));
+    std::assert_matches!(queues[0].push(value(1)).await, Err(Error::Full(..)));
     within(queues[1].take()).await.unwrap().done().await.unwrap();
     queues[0].push(value(10_485)).await.unwrap();
 }

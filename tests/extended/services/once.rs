@@ -26,7 +26,7 @@ async fn key_applies_its_command_once_from_any_node(mut nodes: [Network; 5]) {
     }
     assert_eq!(within(members[2].once("a").write(7)).await.unwrap(), 1);
     let reused = within(members[2].once("a").write(9)).await;
-    assert!(matches!(reused, Err(CommandError::Once(_, OnceError::KeyReused))), "{reused:?}");
+    std::assert_matches!(reused, Err(CommandError::Once(_, OnceError::KeyReused)));
     // A command that panics does not use its key up.
     assert!(within(members[1].once("b").write(u64::MAX)).await.is_err());
     assert_eq!(within(members[1].once("b").write(9)).await.unwrap(), 3);
@@ -117,7 +117,7 @@ async fn keys_of_large_commands_are_small_and_survive_a_restart_and_a_restore(
         for number in [0_u8, 28] {
             map.once(number).insert(0, text(number)).await.unwrap();
             let reused = map.once(number).insert(0, text(99)).await;
-            assert!(matches!(reused, Err(Error::Once(_, OnceError::KeyReused))));
+            std::assert_matches!(reused, Err(Error::Once(_, OnceError::KeyReused)));
         }
         assert!(map.get(&0) == Some(text(29)));
     }
@@ -243,5 +243,5 @@ async fn elastic_group_refuses_keys(nodes: [Network; 1]) {
     let counter = nodes[0].groups().with_key(key()).with_state_machine(Counter::default());
     let counter = counter.with_quorum(Quorum::Elastic).join();
     let refused = within(counter.execute_once("a", 1)).await;
-    assert!(matches!(refused, Err(CommandError::Once(_, OnceError::Elastic))), "{refused:?}");
+    std::assert_matches!(refused, Err(CommandError::Once(_, OnceError::Elastic)));
 }

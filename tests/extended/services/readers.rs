@@ -165,7 +165,7 @@ async fn tailing_readers_follow_a_switch_as_far_as_their_types_allow(mut nodes: 
         (List::<u8>::reader(&nodes[16], "widths"), List::<i32>::reader(&nodes[17], "widths"));
     let unfit = List::<String>::reader(&nodes[18], "widths");
     let event = next_event(&mut unfit.events()).await;
-    assert!(matches!(event, CollectionEvent::ConfigMismatch { .. }), "{event:?}");
+    std::assert_matches!(event, CollectionEvent::ConfigMismatch { .. });
     drop(unfit);
     within(writers[0].push_back(200)).await.unwrap();
     let mut writers = Vec::new();

@@ -39,7 +39,7 @@ fn concurrent_queries_share_requests_and_fail_alone() {
         assert!(sent < 200, "{sent}");
         for (at, line) in (0..).zip(lines) {
             match at {
-                500 => assert!(matches!(line, Err(QueryError::Unanswerable(..))), "{line:?}"),
+                500 => std::assert_matches!(line, Err(QueryError::Unanswerable(..))),
                 _ => assert_eq!(line.unwrap(), at % 10),
             }
         }

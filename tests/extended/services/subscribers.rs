@@ -160,7 +160,7 @@ async fn item_that_a_member_cannot_encode_holds_up_no_other(nodes: [Network; 2])
     std::assert_matches!(member.emit().await, Err(CommandError::Panicked { .. }));
 
     let mut dates = Dates::client(&nodes[1], key()).dates().subscribe_or_wait("mailer");
-    assert!(matches!(within(dates.next()).await, Some(Err(OutboxError::Undecodable { .. }))));
+    std::assert_matches!(within(dates.next()).await, Some(Err(OutboxError::Undecodable { .. })));
     assert_eq!(*within(dates.next()).await.unwrap().unwrap(), UNIX_EPOCH);
 }
 

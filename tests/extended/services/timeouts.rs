@@ -79,7 +79,7 @@ async fn calls_wait_out_an_outage_and_are_applied_once_in_order(nodes: [Network;
     };
     let queries = async {
         sleep(OUTAGE / 4).await;
-        assert!(matches!(members[0].items().await, Err(QueryError::Offline(..))));
+        std::assert_matches!(members[0].items().await, Err(QueryError::Offline(..)));
         join!(leader.items(), client.items(), reader.items())
     };
     let (pushes, queries, ()) = join!(pushes, queries, heal_later(&nodes));
@@ -98,8 +98,8 @@ async fn each_call_fails_at_its_own_timeout(nodes: [Network; 1]) {
     let started = Instant::now();
     let fail = async |list: ListHandle| {
         let (push, items) = join!(list.push(1), list.items());
-        assert!(matches!(push, Err(CommandError::Offline(..))), "{push:?}");
-        assert!(matches!(items, Err(QueryError::Offline(..))), "{items:?}");
+        std::assert_matches!(push, Err(CommandError::Offline(..)));
+        std::assert_matches!(items, Err(QueryError::Offline(..)));
         started.elapsed().as_millis() / 100
     };
 
@@ -141,10 +141,10 @@ async fn collections_and_transactions_wait_out_an_outage(nodes: [Network; 4]) {
     let late = async {
         sleep(OUTAGE / 4).await;
         let plain = writers[2].log().push_back(9).await;
-        assert!(matches!(
+        std::assert_matches!(
             plain,
             Err(collections::Error::Offline(..) | collections::Error::Timeout(_))
-        ));
+        );
         join!(accounts.get(&7), client.log().push_back(3))
     };
     let (transaction, field, own, (read, of_client), ()) =

@@ -108,7 +108,7 @@ async fn no_item_is_lost_to_a_subscriber_that_cannot_decode_hundreds(nodes: [Net
     let narrow = Topic::<u8>::client_with_config(&nodes[1], "sales", config).subscribe("archive");
     let errors = narrow.map(|item| item.unwrap_err()).take(601).collect::<Vec<_>>();
     let errors = tokio::time::timeout(secs(600), errors).await.unwrap();
-    assert!(matches!(errors.last(), Some(OutboxError::Unreadable(_))), "{:?}", errors.last());
+    std::assert_matches!(errors.last(), Some(OutboxError::Unreadable(_)), "{:?}", errors.last());
 
     let mut archive = topic.subscribe("archive");
     for item in 1000..1600 {

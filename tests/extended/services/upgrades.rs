@@ -106,12 +106,12 @@ async fn old_and_new_clients_work_through_a_compatible_change(mut nodes: [Networ
     let mut notes = new.notes().subscribe("new");
     let note = tokio::spawn(async move { notes.next().await.unwrap().unwrap().done().await });
     assert_eq!(within(old.once("first").add(1)).await.unwrap().total, 1);
-    assert!(matches!(within(new.is_empty()).await, Err(QueryError::Unanswerable(..))));
+    std::assert_matches!(within(new.is_empty()).await, Err(QueryError::Unanswerable(..)));
 
     let (mut members, mut total) = (Vec::new(), 1);
     for node in 0..3 {
         let refused = within(new.add(Some("a".into()), 1)).await;
-        assert!(matches!(refused, Err(CommandError::NotYet(..))), "{refused:?}");
+        std::assert_matches!(refused, Err(CommandError::NotYet(..)));
         assert_eq!(within(new.add(None, 1)).await.unwrap().total, total + 1);
         assert_eq!(within(old.add(1)).await.unwrap().total, total + 2);
         total += 2;
@@ -150,11 +150,9 @@ async fn migration_outdates_old_clients_and_keeps_the_keys(mut nodes: [Network; 
     let (old, new) =
         (old::Till::client(&nodes[3], key()), migrated::Till::client(&nodes[4], key()));
     within(old.once("first").add(1)).await.unwrap();
-    assert!(matches!(within(new.add_cents(1)).await, Err(CommandError::NotYet(..))));
+    std::assert_matches!(within(new.add_cents(1)).await, Err(CommandError::NotYet(..)));
     let why = "has not migrated from version 0";
-    assert!(
-        matches!(within(new.total()).await, Err(QueryError::Unanswerable(_, it)) if it.contains(why))
-    );
+    std::assert_matches!(within(new.total()).await, Err(QueryError::Unanswerable(_, it)) if it.contains(why));
     assert!(nodes[4].readiness().reasons().concat().contains(why));
     for node in 0..3 {
         nodes.restart(node).await;
@@ -166,9 +164,9 @@ async fn migration_outdates_old_clients_and_keeps_the_keys(mut nodes: [Network; 
     assert!(nodes[3].readiness().reasons().concat().contains("works in version 1"));
     assert!(refused.contains("too old") && refused.contains("version 1"), "{refused}");
     // The types of the query are the same, and its unit is not.
-    assert!(matches!(within(old.total()).await, Err(QueryError::Unanswerable(..))));
+    std::assert_matches!(within(old.total()).await, Err(QueryError::Unanswerable(..)));
     let repeated = within(new.once("first").add_cents(100)).await;
-    assert!(matches!(repeated, Err(CommandError::Undecodable { .. })), "{repeated:?}");
+    std::assert_matches!(repeated, Err(CommandError::Undecodable { .. }));
     assert_eq!(within(new.add_cents(1)).await.unwrap(), 101);
 }
 
@@ -182,7 +180,7 @@ async fn old_client_of_a_collection_reads_but_cannot_overwrite_after_the_switch(
     let noted = || new::Sale { note: Some("a".into()), total: 2 };
     within(old.online()).await;
     within(old.insert(1, old::Sale { total: 1 })).await.unwrap();
-    assert!(matches!(within(new.insert(2, noted())).await, Err(Error::NotYet(..))));
+    std::assert_matches!(within(new.insert(2, noted())).await, Err(Error::NotYet(..)));
     assert_eq!(within(new.get(&1)).await, Ok(Some(new::Sale { note: None, total: 1 })));
 
     nodes.restart(0).await;
@@ -192,10 +190,7 @@ async fn old_client_of_a_collection_reads_but_cannot_overwrite_after_the_switch(
     within(new.insert(2, noted())).await.unwrap();
     assert_eq!(within(old.get(&2)).await, Ok(Some(old::Sale { total: 2 })));
     let refused = within(old.insert(2, old::Sale { total: 3 })).await;
-    assert!(
-        matches!(&refused, Err(Error::Outdated(_, why)) if why.contains("note")),
-        "{refused:?}"
-    );
+    std::assert_matches!(&refused, Err(Error::Outdated(_, why)) if why.contains("note"));
     assert_eq!(within(old.remove_and_get(&1)).await.unwrap().1, Some(old::Sale { total: 1 }));
     assert_eq!(writer.get(&2), Some(noted()));
 }
@@ -320,10 +315,7 @@ async fn query_is_not_answered_without_its_new_parameter(nodes: [Network; 4]) {
     let client = in_cents::Till::client(&nodes[3], key());
     assert_eq!(within(client.total(None)).await.unwrap(), 5);
     let refused = within(client.total(Some(1))).await;
-    assert!(
-        matches!(&refused, Err(QueryError::Unanswerable(_, why)) if why.contains("at_most")),
-        "{refused:?}"
-    );
+    std::assert_matches!(&refused, Err(QueryError::Unanswerable(_, why)) if why.contains("at_most"));
 }
 
 #[mosaik::network_test(sim, disk, seed = 1, seeds = 3)]
@@ -332,7 +324,7 @@ async fn no_request_fails_if_clients_are_replaced_before_a_migration(mut nodes: 
     let _old = found(&nodes, |node| old::Till::join(node, key())).await;
     let client = in_cents::Till::client(&nodes[3], key());
     within(nodes[3].readiness().wait()).await.unwrap();
-    assert!(matches!(within(client.add_cents(1)).await, Err(CommandError::NotYet(..))));
+    std::assert_matches!(within(client.add_cents(1)).await, Err(CommandError::NotYet(..)));
     let load = async {
         for total in 1.. {
             assert_eq!(client.add(1).await.unwrap().total, total);
@@ -426,9 +418,6 @@ async fn changed_queries_fail_alone(nodes: [Network; 2]) {
         ("Length", client.length().await.unwrap_err()),
     ];
     for (query, error) in errors {
-        assert!(
-            matches!(&error, QueryError::Unanswerable(_, why) if why.contains(query)),
-            "{error:?}"
-        );
+        std::assert_matches!(&error, QueryError::Unanswerable(_, why) if why.contains(query));
     }
 }

@@ -35,7 +35,7 @@ async fn simulation_founds_by_itself_and_each_call_reaches_the_shard_of_its_key(
     assert_eq!(bank.shard(2).await.unwrap().close_all().await.unwrap(), 1);
     assert_eq!(bank.total().await.unwrap(), [11, 12, 0, 4, 5, 6]);
     assert_eq!(bank.shard(6).await.unwrap_err(), Error::NoSuchShard { shard: 6, shards: 6 });
-    assert!(matches!(bank.once("request").shard(0).await, Err(Error::Refused(_))));
+    std::assert_matches!(bank.once("request").shard(0).await, Err(Error::Refused(_)));
 }
 
 #[test]
@@ -43,14 +43,10 @@ fn commands_before_the_founding_keep_their_order_or_come_back() {
     simulate(1, async |simulation| {
         let cluster = Cluster::unfounded::<Bank>(simulation, 3).await;
         let hurried = cluster.nodes[0].shards().client::<Bank>(key());
-        assert!(
-            matches!(hurried.deposit(1, 100).await, Err(CommandError::Offline(back, _)) if back.len() == 1)
-        );
+        std::assert_matches!(hurried.deposit(1, 100).await, Err(CommandError::Offline(back, _)) if back.len() == 1);
         let refusal = hurried.refusal().unwrap();
         assert!(refusal.contains("`mosaik found bank --hosts 3`"));
-        assert!(
-            matches!(hurried.total().await, Err(QueryError::Offline(_, cause)) if cause.to_string() == refusal)
-        );
+        std::assert_matches!(hurried.total().await, Err(QueryError::Offline(_, cause)) if cause.to_string() == refusal);
 
         let bank = cluster.bank();
         let [first, dropped, last] = [1, 2, 4].map(|coins| bank.deposit(1, coins));
@@ -73,10 +69,10 @@ fn wait_for_the_founding_id_counts_against_the_timeout() {
             cluster.restart(1).await;
         });
         assert_eq!(bank.refusal(), None);
-        assert!(matches!(
+        std::assert_matches!(
             outcomes,
             Ok((Err(CommandError::Offline(..)), Err(QueryError::Offline(..))))
-        ));
+        );
     });
 }
 
@@ -131,15 +127,13 @@ fn other_shards_serve_while_one_and_the_directory_are_down() {
         let outcomes = join_all(accounts.iter().map(|account| bank.deposit(*account, 1))).await;
         assert!(is_up.contains(&true) && is_up.contains(&false));
         for (outcome, is_up) in outcomes.into_iter().zip(is_up) {
-            assert!(
-                matches!(
-                    (&outcome, is_up),
-                    (Ok(1001), true) | (Err(CommandError::Offline(..)), false)
-                ),
+            std::assert_matches!(
+                (&outcome, is_up),
+                (Ok(1001), true) | (Err(CommandError::Offline(..)), false),
                 "{outcome:?}"
             );
         }
-        assert!(matches!(bank.total().await, Err(QueryError::Offline(..))));
+        std::assert_matches!(bank.total().await, Err(QueryError::Offline(..)));
         assert_eq!(cluster.nodes[0].readiness().wait().now_or_never(), Some(Ok(())));
     });
 }
@@ -159,8 +153,6 @@ fn pipeline_refuses_to_end_in_one_shard() {
 
         let pipeline = cluster.nodes[0].pipelines().builder::<u32, BankReply>("deposits").open(end);
         let refusal = pipeline.submit(7_u32).await.err();
-        assert!(
-            matches!(refusal, Some(SubmitError::Unusable(7, why)) if why.contains("one shard"))
-        );
+        std::assert_matches!(refusal, Some(SubmitError::Unusable(7, why)) if why.contains("one shard"));
     });
 }

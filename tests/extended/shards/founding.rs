@@ -141,7 +141,7 @@ fn new_hosts_found_no_empty_copy_while_the_old_are_down() {
         let mut served = 0;
         for account in &accounts {
             let outcome = bank.with_timeout(secs(3)).deposit(*account, 0).await;
-            assert!(matches!(outcome, Ok(1000) | Err(CommandError::Offline(..))), "{outcome:?}");
+            std::assert_matches!(outcome, Ok(1000) | Err(CommandError::Offline(..)));
             served += u32::from(outcome.is_ok());
         }
         assert!(served < SHARDS);
@@ -202,7 +202,7 @@ fn another_number_of_shards_is_refused_everywhere() {
         let client = cluster.nodes[0].shards().client::<WiderBank>(key());
         sleep(secs(10)).await;
         assert!(wider.report().held.is_empty());
-        assert!(matches!(client.deposit(1).await, Err(CommandError::Offline(..))));
+        std::assert_matches!(client.deposit(1).await, Err(CommandError::Offline(..)));
         assert_unready(&cluster.nodes[0], "was founded with `shards = 6, quorum = 3`");
 
         cluster.nodes.restart(1).await;

@@ -21,12 +21,8 @@ fn added_host_takes_its_share_and_a_retired_one_hands_it_over() {
         let mut cluster = Cluster::founded::<Bank>(simulation, 3).await;
         let bank = cluster.bank();
         fund(&bank).await;
-        assert!(
-            matches!(cluster.retire(1).await, Err(Error::Refused(why)) if why.contains("2 running hosts"))
-        );
-        assert!(
-            matches!(cluster.retire(0).await, Err(Error::Refused(why)) if why.contains("is no host"))
-        );
+        std::assert_matches!(cluster.retire(1).await, Err(Error::Refused(why)) if why.contains("2 running hosts"));
+        std::assert_matches!(cluster.retire(0).await, Err(Error::Refused(why)) if why.contains("is no host"));
 
         cluster.add(3).await;
         cluster.until_spread(SHARDS, 6).await;

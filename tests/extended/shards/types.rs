@@ -68,7 +68,7 @@ async fn switched(cluster: &Cluster) -> u32 {
     for shard in 0..SHARDS {
         match notes.shard(shard).await.unwrap().try_new_types().await {
             Ok(()) => count += 1,
-            Err(error) => assert!(matches!(error, CommandError::NotYet(..)), "{error}"),
+            Err(error) => std::assert_matches!(error, CommandError::NotYet(..)),
         }
     }
     count

@@ -18,17 +18,17 @@ fn backup_from_a_follower_is_restored_through_a_follower_and_survives_a_crash() 
         let (index, _) = tokio::join!(old[follower].backup(&mut backup), count(&old[leader], 10));
         let index = index.unwrap();
         assert!(index >= 10);
-        assert!(matches!(old[leader].restore(&backup[..]).await, Err(BackupError::NotNew)));
+        std::assert_matches!(old[leader].restore(&backup[..]).await, Err(BackupError::NotNew));
         assert_eq!(all_equal(&old).await.len(), 20);
 
         let new = disks.online().await;
         let [_, follower, _] = roles(&new);
         let cut = new[follower].restore(&backup[..backup.len() - 1]).await;
-        assert!(matches!(cut, Err(BackupError::Damaged(_))));
+        std::assert_matches!(cut, Err(BackupError::Damaged(_)));
         new[follower].restore(&backup[..]).await.unwrap();
         disks.restart_all().await;
         let new = disks.online().await;
-        assert!(matches!(new[0].restore(&backup[..]).await, Err(BackupError::NotNew)));
+        std::assert_matches!(new[0].restore(&backup[..]).await, Err(BackupError::NotNew));
         let next = new[0].execute(1).await.unwrap();
         assert!(next.index() > index && *next == index.0 + 1);
         assert_eq!(new[0].log_position(), next.index());
@@ -43,7 +43,7 @@ async fn all_members_may_restore_a_large_collection_at_once(nodes: [Network; 3])
     }
     let version = old.backup(&mut backup).await.unwrap();
     let other = Map::<u8, u8>::writer(&nodes[0], "other").restore(&backup[..]).await;
-    assert!(matches!(other, Err(BackupError::Mismatch(_))));
+    std::assert_matches!(other, Err(BackupError::Mismatch(_)));
 
     let new = nodes.each_ref().map(|node| Map::<u8, Bytes>::writer(node, "new"));
     within(secs(20), "the map", join_all(new.iter().map(|map| map.when().online()))).await;
@@ -61,6 +61,6 @@ async fn all_members_may_restore_a_large_collection_at_once(nodes: [Network; 3])
 async fn member_that_is_cut_off_writes_no_backup(nodes: [Network; 3]) {
     let (groups, mut backup) = (founded(&nodes).await, Vec::new());
     nodes.partition(&[&[0], &[1, 2]]);
-    assert!(matches!(groups[0].backup(&mut backup).await, Err(BackupError::Offline(_))));
+    std::assert_matches!(groups[0].backup(&mut backup).await, Err(BackupError::Offline(_)));
     assert!(backup.is_empty());
 }

@@ -187,7 +187,7 @@ async fn client_refuses_an_empty_copy_until_the_members_return(mut nodes: [Netwo
     client.issue().await.unwrap_err();
     unready_for(&nodes[6], "was founded anew").await;
     let refusal = client.issue().await.unwrap_err();
-    assert!(matches!(refusal, CommandError::Refused(_, RequestRefusal::FoundedAnew)), "{refusal}");
+    std::assert_matches!(refusal, CommandError::Refused(_, RequestRefusal::FoundedAnew));
     assert!(client.last().await.unwrap_err().to_string().contains("was founded anew"));
 
     for node in 0..3 {

@@ -141,16 +141,16 @@ fn directory_opens_only_with_its_own_key() {
             other => panic!("{:?}", other.map(drop)),
         };
         let newer = StorageKey::new([2; 32]).with_older([1; 32]);
-        assert!(matches!(refusal(&encrypted, None).await, StorageError::KeyMissing { .. }));
-        assert!(matches!(refusal(&encrypted, Some(newer)).await, StorageError::OtherKey { .. }));
-        assert!(matches!(
+        std::assert_matches!(refusal(&encrypted, None).await, StorageError::KeyMissing { .. });
+        std::assert_matches!(refusal(&encrypted, Some(newer)).await, StorageError::OtherKey { .. });
+        std::assert_matches!(
             refusal(&plain, Some(storage_key())).await,
             StorageError::NotEncrypted { .. }
-        ));
+        );
 
         let node_key = encrypted.path().join("node.key");
         fs::rename(&node_key, plain.path().join("moved")).unwrap();
-        assert!(matches!(refusal(&encrypted, None).await, StorageError::KeyMissing { .. }));
+        std::assert_matches!(refusal(&encrypted, None).await, StorageError::KeyMissing { .. });
         assert!(!node_key.exists());
         fs::rename(plain.path().join("moved"), node_key).unwrap();
 
@@ -175,7 +175,7 @@ fn backup_restores_by_an_older_key_and_not_with_a_changed_byte() {
 
         for (name, key) in [("keyless", None), ("other", Some(StorageKey::new([2; 32])))] {
             let (_node, group) = new(name, key).await;
-            assert!(matches!(group.restore(&backup[..]).await, Err(BackupError::OtherKey)));
+            std::assert_matches!(group.restore(&backup[..]).await, Err(BackupError::OtherKey));
         }
 
         // The outer checksum has no key, so whoever changes a byte can repair it.

@@ -57,7 +57,7 @@ fn full_disk_takes_the_group_offline_and_the_waiting_command_is_applied_once() {
                 (*it == GroupEvent::StorageFailed(error.clone())).then_some(())
             })
             .await;
-            assert!(matches!(group.execute(100).await, Err(CommandError::Offline(..))));
+            std::assert_matches!(group.execute(100).await, Err(CommandError::Offline(..)));
             assert_eq!(
                 (total(&group), group.leave().await),
                 (before, Err(OperateError::StorageFailed))
@@ -152,10 +152,11 @@ fn damaged_snapshot_of_a_sole_voter_ends_its_group_and_resets_nothing() {
         disks.crash(0).await;
         let file = disks.damage(0, "snapshot");
         let group = disks.rejoin(0).await;
-        assert!(matches!(execute_with_retry(&group, 1).await, Err(CommandError::GroupTerminated)));
-        assert!(
-            matches!(group.storage_error(), Some(StorageError::Damaged { path, .. }) if path == file)
+        std::assert_matches!(
+            execute_with_retry(&group, 1).await,
+            Err(CommandError::GroupTerminated)
         );
+        std::assert_matches!(group.storage_error(), Some(StorageError::Damaged { path, .. }) if path == file);
         disks.damage(0, "snapshot");
         assert_eq!(count(&disks.member(0).join(), 1).await, 26);
     });

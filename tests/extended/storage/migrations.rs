@@ -89,7 +89,7 @@ fn state_that_does_not_fit_is_refused_and_kept() {
             "{refusal}"
         );
         let refusal = v1_changed::Till::join(node, key()).storage_error();
-        assert!(matches!(refusal, Some(StorageError::MachineSchema { version: 1, .. })));
+        std::assert_matches!(refusal, Some(StorageError::MachineSchema { version: 1, .. }));
         let circular = node.groups().with_key(key()).with_state_machine(circular::Till::default());
         assert_eq!(circular.try_join().unwrap_err(), JoinError::Migration);
 
@@ -103,10 +103,10 @@ fn state_that_does_not_fit_is_refused_and_kept() {
         tokio::time::sleep(secs(1)).await;
         drop(migrated);
         let refusal = v2::Till::join(node, key()).storage_error();
-        assert!(matches!(
+        std::assert_matches!(
             refusal,
             Some(StorageError::MachineVersion { stored: 3, current: 2, .. })
-        ));
+        );
     });
 }
 
@@ -117,7 +117,7 @@ async fn backup_of_an_earlier_version_is_migrated(node: mosaik::Network) {
     old.backup(&mut backup).await.unwrap();
     drop(old);
     let refusal = v2_alone::Till::join(&node, key()).restore(&backup[..]).await;
-    assert!(matches!(refusal, Err(BackupError::Mismatch(StorageError::MachineVersion { .. }))));
+    std::assert_matches!(refusal, Err(BackupError::Mismatch(StorageError::MachineVersion { .. })));
     let new = v3::Till::join(&node, key());
     new.restore(&backup[..]).await.unwrap();
     assert_eq!(new.add(1).await.unwrap(), 7003);

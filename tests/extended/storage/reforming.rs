@@ -109,7 +109,7 @@ fn loser_keeps_its_log_on_disk_until_it_has_caught_up() {
         // The loser gets the response, and starts an empty log.
         sleep(secs(1) / 12).await;
         disks.nodes.partition(&[&[0], &[1, 2]]);
-        assert!(matches!(groups[0].leave().await, Err(OperateError::Unsuitable(..))));
+        std::assert_matches!(groups[0].leave().await, Err(OperateError::Unsuitable(..)));
         disks.crash(1).await;
         disks.crash(2).await;
         disks.nodes.restart(0).await;

@@ -83,7 +83,7 @@ fn member_of_an_idle_group_resumes_without_a_change_of_leader_or_membership() {
             assert_eq!(total(&resumed), 3);
         }
         while let Ok(event) = events.try_recv() {
-            assert!(matches!(event, GroupEvent::Bonded(_) | GroupEvent::Unbonded(_)), "{event:?}");
+            std::assert_matches!(event, GroupEvent::Bonded(_) | GroupEvent::Unbonded(_));
         }
     });
 }
@@ -189,10 +189,10 @@ fn group_in_a_trust_zone_reaches_no_file() {
         let group = disks.member(0).zone(zone()).with_storage(Storage::Memory).join();
         count(&group, 1).await;
         assert!(!disks.store(0).exists());
-        assert!(matches!(
+        std::assert_matches!(
             group.backup(Vec::new()).await,
             Err(mosaik::groups::BackupError::InTrustZone)
-        ));
+        );
     });
 }
 

@@ -127,8 +127,8 @@ async fn last_copy_is_not_founded_anew_after_damage_or_restarts(mut nodes: [Netw
     for _ in 0..2 {
         let group = join(&nodes[0], Quorum::Elastic);
         sleep(secs(60)).await;
-        assert!(matches!(group.execute(1).await, Err(CommandError::Offline(..))));
-        assert!(matches!(group.storage_error(), Some(StorageError::Damaged { .. })));
+        std::assert_matches!(group.execute(1).await, Err(CommandError::Offline(..)));
+        std::assert_matches!(group.storage_error(), Some(StorageError::Damaged { .. }));
         assert_eq!(total(&group), 0);
         nodes.cut_power(0);
         nodes.restart(0).await;

@@ -96,7 +96,7 @@ fn voter_cannot_leave_while_the_quorum_needs_it() {
         let groups = disks.online().await;
         disks.crash(2).await;
         sleep(secs(20)).await;
-        assert!(matches!(groups[0].leave().await, Err(OperateError::Unsuitable(..))));
+        std::assert_matches!(groups[0].leave().await, Err(OperateError::Unsuitable(..)));
         assert_eq!(count(&groups[0], 1).await, 1);
     });
 }

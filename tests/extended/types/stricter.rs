@@ -152,8 +152,8 @@ async fn write_that_the_leader_cannot_read_is_rejected_for_good(mut nodes: [Netw
     soon(client.online()).await;
     soon(orders.online()).await;
     let (bad, good) = tokio::join!(client.plan(1, "soon".into()), client.plan(2, DATE.into()));
-    assert!(matches!((bad, good), (Err(CommandError::Rejected { .. }), Ok(()))));
-    assert!(matches!(orders.insert(1, "soon".into()).await, Err(Error::Refused(_))));
+    std::assert_matches!((bad, good), (Err(CommandError::Rejected { .. }), Ok(())));
+    std::assert_matches!(orders.insert(1, "soon".into()).await, Err(Error::Refused(_)));
     assert_eq!((planner.failure(), log.count("rejects a write")), (None, 2));
 
     nodes.restart(0).await;

@@ -97,7 +97,7 @@ async fn unwritten_variant_keeps_working_and_is_cured_without_a_migration(mut no
     let map = Map::<u8, Result<u8, Decimal>>::new(&nodes[0], "prices");
     soon(nodes[0].readiness().wait()).await.unwrap();
     map.insert(1, Ok(1)).await.unwrap();
-    assert!(matches!(map.insert(2, Err(Decimal::ONE)).await, Err(Error::Encoding(..))));
+    std::assert_matches!(map.insert(2, Err(Decimal::ONE)).await, Err(Error::Encoding(..)));
 
     nodes.restart(0).await;
     let map = Map::<u8, Json<Result<u8, Decimal>>>::new(&nodes[0], "prices");

@@ -211,7 +211,7 @@ async fn mixed_members_decide_alike_and_roll_back(mut nodes: [Network; 3]) {
     map.compare_and_set(1, Some(order(1)), Some(order(10))).await.unwrap();
     map.entry(1).update(|it| it.map(|it| order(it.id + 1))).await.unwrap();
     assert!(map.renew(&1, Duration::from_secs(7200)).await.unwrap().1);
-    assert!(matches!(cell.compare_and_set(Some(order(0)), None).await, Err(Error::Mismatch(_))));
+    std::assert_matches!(cell.compare_and_set(Some(order(0)), None).await, Err(Error::Mismatch(_)));
     assert_eq!(cell.write_and_get(order(15)).await.unwrap().1, Some(order(5)));
     assert_eq!(shop.once().write_and_get(order(0)).await.unwrap().1, Some(order(6)));
     assert_eq!(shop.list().pop_front_and_get().await.unwrap().1, Some(order(3)));
@@ -238,7 +238,7 @@ async fn mixed_members_decide_alike_and_roll_back(mut nodes: [Network; 3]) {
     assert_eq!(needs(shop.audit().insert("a".into(), 1).await), "the field `audit`");
     assert!(!shop.audit().renew(&"a".into(), Duration::from_secs(1)).await.unwrap().1);
     let audited = shop.transaction(|tx| Ok(tx.audit().insert_and_get("a".into(), 1))).await;
-    assert!(matches!(audited, Err(TxError::NotYet(_))), "{audited:?}");
+    std::assert_matches!(audited, Err(TxError::NotYet(_)));
     map.insert_for(2, order(2), Duration::from_secs(1)).await.unwrap();
     let_members_catch_up().await;
     let expected = (vec![11, 2, 4, 11, 15, 15, 6], 0);
@@ -446,7 +446,7 @@ async fn reformed_half_does_not_take_a_new_field_for_empty(mut nodes: [Network; 
 
     nodes.partition(&[&[0], &[1, 2]]);
     sleep(Duration::from_secs(60)).await;
-    assert!(matches!(copy_count().await, Err(mosaik::collections::TxError::NotYet(_))));
+    std::assert_matches!(copy_count().await, Err(mosaik::collections::TxError::NotYet(_)));
 }
 
 #[mosaik::network_test(sim, seed = 1)]

@@ -109,7 +109,7 @@ async fn switch_by_hand_allows_a_rollback_and_survives_a_power_cut(mut nodes: [N
     assert!(holds.len() == 3 && holds.iter().all(|it| it.reason == HoldReason::ByHand));
     let back = replace!(nodes[2], old);
     assert_eq!(within(back.add(1)).await.unwrap(), 3);
-    assert!(matches!(within(tills[0].upgrade()).await, Err(OperateError::Unsuitable(..))));
+    std::assert_matches!(within(tills[0].upgrade()).await, Err(OperateError::Unsuitable(..)));
     let last = replace!(nodes[2], held);
     within(last.upgrade()).await.unwrap();
     within(last.add(1)).await.unwrap();
@@ -245,7 +245,7 @@ async fn reformed_half_waits_for_the_lost_members_after_a_restart(mut nodes: [Ne
     nodes.heal();
     let_members_catch_up().await;
     let total = within(tills[1].execute(old::TillCommand::Add { amount: 1 })).await.unwrap();
-    assert!(matches!(*total, old::TillReply::Add(2)));
+    std::assert_matches!(*total, old::TillReply::Add(2));
 }
 
 #[mosaik::network_test(sim, disk, seed = 1)]

@@ -189,10 +189,7 @@ fn operator_repairs_and_backs_up_but_reads_nothing() {
         assert!(!String::from_utf8_lossy(&backup).contains(MARKER));
 
         let read = operator.read_state(member, group, &key(), "").await;
-        assert!(
-            matches!(read, Err(InspectError::Refused(InspectRefusal::InTrustZone))),
-            "{read:?}"
-        );
+        std::assert_matches!(read, Err(InspectError::Refused(InspectRefusal::InTrustZone)));
         let refusals = operator.status(member).await.unwrap().attestation.refusals;
         assert!(refusals.iter().all(|record| record.peer != nodes[3].local().id()), "{refusals:?}");
 
@@ -224,7 +221,7 @@ fn backup_of_a_zone_restores_nowhere_else_and_the_zone_restores_nothing_else() {
         let (in_zone, outside) = (join(&fresh[0], 1), Book::join(&fresh[0], key()));
         for (book, backup) in [(&sibling, 0), (&outside, 0), (&in_zone, 1), (&in_zone, 2)] {
             let result = restore(book, &backups[backup]).await;
-            assert!(matches!(result, Err(BackupError::OtherGroup)), "{backup}: {result:?}");
+            std::assert_matches!(result, Err(BackupError::OtherGroup), "{backup}: {result:?}");
         }
         restore(&in_zone, &backups[0]).await.unwrap();
 
@@ -233,9 +230,9 @@ fn backup_of_a_zone_restores_nowhere_else_and_the_zone_restores_nothing_else() {
         let _ = boot(&diskless, 1).await;
         let book =
             Book::join_as(&diskless, GroupKey::from_secret("diskless"), |book| book.zone("bids"));
-        assert!(matches!(restore(&book, &backups[2]).await, Err(BackupError::InTrustZone)));
+        std::assert_matches!(restore(&book, &backups[2]).await, Err(BackupError::InTrustZone));
         let refusal = mosaik::Group::backup(&book, Vec::new()).await;
-        assert!(matches!(refusal, Err(BackupError::InTrustZone)));
+        std::assert_matches!(refusal, Err(BackupError::InTrustZone));
     });
 }
 
@@ -278,7 +275,7 @@ fn data_of_a_later_epoch_is_not_served_or_restored_under_an_older_document() {
         let policy = boot(&other, 1).await;
         let book = join(&other, 1);
         let refusal = restore(&book, &backup).await;
-        assert!(matches!(refusal, Err(BackupError::LaterPolicy { epoch: 2, .. })), "{refusal:?}");
+        std::assert_matches!(refusal, Err(BackupError::LaterPolicy { epoch: 2, .. }));
         policy.adopt(&document(2, &[1])).unwrap();
         restore(&book, &backup).await.unwrap();
     });
@@ -294,7 +291,7 @@ fn node_stops_if_its_key_is_not_fetched_or_its_directory_has_a_link() {
             builder.clone().confidential(async || Err::<[u8; 32], _>("the service is down"));
         let hangs = builder.clone().confidential(std::future::pending::<io::Result<[u8; 32]>>);
         for builder in [fails, hangs] {
-            assert!(matches!(builder.build().await, Err(NetworkError::StorageKey(_))));
+            std::assert_matches!(builder.build().await, Err(NetworkError::StorageKey(_)));
         }
         assert!(files_in(directory.path()).is_empty());
         assert_eq!(log.count("waits for its storage key"), 1);
@@ -321,7 +318,7 @@ fn confidential_node_serves_no_console_and_only_another_refuses_to_attest_a_last
             .await
             .unwrap();
         let console = mosaik::console::Console::serve(&node, mosaik::console::Config::default());
-        assert!(matches!(console, Err(mosaik::console::ConsoleError::Confidential)));
+        std::assert_matches!(console, Err(mosaik::console::ConsoleError::Confidential));
 
         let supplied =
             simulation.builder().with_secret_key(mosaik::SecretKey::from_bytes(&[5; 32]));
@@ -333,8 +330,8 @@ fn confidential_node_serves_no_console_and_only_another_refuses_to_attest_a_last
         for builder in [supplied, stored] {
             let node = builder.build().await.unwrap();
             let tee = Domain::default().host(&node);
-            assert!(matches!(tee.install_own_ticket().await, Err(TeeError::StoredKey)));
-            assert!(matches!(tee.ticket().await, Err(TeeError::StoredKey)));
+            std::assert_matches!(tee.install_own_ticket().await, Err(TeeError::StoredKey));
+            std::assert_matches!(tee.ticket().await, Err(TeeError::StoredKey));
             assert!(node.discovery().me().tickets().is_empty());
 
             tee.attest_stored_key().install_own_ticket().await.unwrap();

@@ -28,10 +28,8 @@ async fn requests_responses_errors_and_items_stay_sealed(members: [Network; 2]) 
     let _handlers = (check::serve(&members[0]).unwrap(), repeat::serve(&members[0]).unwrap());
     let (check, card) = (check::caller(&members[1]), secret("card"));
     assert_eq!(check.call((card.clone(), true)).await.unwrap(), card);
-    assert!(
-        matches!(check.call((card.clone(), false)).await, Err(CallError::Application(it)) if it == card)
-    );
-    assert!(matches!(check.call((foreign_secret(), true)).await, Err(CallError::Encode(_))));
+    std::assert_matches!(check.call((card.clone(), false)).await, Err(CallError::Application(it)) if it == card);
+    std::assert_matches!(check.call((foreign_secret(), true)).await, Err(CallError::Encode(_)));
     let items = repeat::caller(&members[1]).stream(card.clone()).await.unwrap();
     assert_eq!(items.map(Result::unwrap).collect::<Vec<_>>().await, [card.clone(), card]);
 }
@@ -41,7 +39,7 @@ async fn outsider_neither_calls_nor_serves(members: [Network; 1], outsider: Netw
     attest(&members, &[&outsider]).await;
     let call = async |node: &Network| check::caller(node).call((secret("card"), true)).await;
     let handler = check::serve(&members[0]).unwrap();
-    assert!(matches!(call(&outsider).await, Err(CallError::Rejected(_))));
+    std::assert_matches!(call(&outsider).await, Err(CallError::Rejected(_)));
     drop(handler);
     let _handler = check::serve(&outsider).unwrap();
     assert!(call(&members[0]).await.is_err());

@@ -101,7 +101,7 @@ async fn work_queue_hands_out_sealed_jobs(members: [Network; 2]) {
 #[mosaik::network_test(sim)]
 async fn collection_outside_the_zone_refuses_sealed_values(node: Network) {
     let open = Map::<u8, Secret>::new(&node, "zones.cards");
-    assert!(matches!(open.insert(1, secret("card")).await, Err(Error::Encoding(..))));
+    std::assert_matches!(open.insert(1, secret("card")).await, Err(Error::Encoding(..)));
 }
 
 #[mosaik::network_test(sim)]

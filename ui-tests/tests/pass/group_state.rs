@@ -154,13 +154,13 @@ fn the_machine_calls_the_methods() {
     let mut machine = Ledger::default();
     let command = LedgerCommand::Deposit { account: "ann".into(), amount: 5 };
     assert_eq!(format!("{command:?}"), "Deposit");
-    assert!(matches!(machine.apply(command.clone(), &ctx), LedgerReply::Deposit(5)));
+    std::assert_matches!(machine.apply(command.clone(), &ctx), LedgerReply::Deposit(5));
     assert_eq!(machine.last, 3);
     let query = LedgerQuery::Balance { account: "ann".into() };
-    assert!(matches!(StateMachine::query(&machine, query), LedgerAnswer::Balance(Some(5))));
+    std::assert_matches!(StateMachine::query(&machine, query), LedgerAnswer::Balance(Some(5)));
     let restored = Ledger::restore(&machine.snapshot().unwrap()).unwrap();
     assert_eq!((&restored, restored.digest().unwrap()), (&machine, machine.digest().unwrap()));
-    assert!(matches!(machine.apply(LedgerCommand::Clear {}, &ctx), LedgerReply::Clear(())));
+    std::assert_matches!(machine.apply(LedgerCommand::Clear {}, &ctx), LedgerReply::Clear(()));
     assert_eq!(machine.sum(), 0);
 }
 
@@ -291,23 +291,23 @@ fn every_form_of_a_method_is_called() {
     let ctx = ApplyContext::for_tests();
     let mut shape = Shape::new();
     let patterns = ShapeCommand::Patterns { arg1_: (1, 2), arg2: 3, arg1: 4, _unused: 5 };
-    assert!(matches!(shape.apply(patterns, &ctx), ShapeReply::Patterns((2, 4))));
+    std::assert_matches!(shape.apply(patterns, &ctx), ShapeReply::Patterns((2, 4)));
     let of_self = ShapeCommand::OfSelf { other: Shape::Empty, sides: [7, 8, 9] };
     let ShapeReply::OfSelf(shapes) = shape.apply(of_self, &ctx) else { panic!("another reply") };
     assert_eq!(shapes, [Shape::Square { side: 1 }, Shape::Square { side: 8 }]);
     let raw = ShapeCommand::Match { r#type: 1, ctx: 2, asked: 3, context: 4, größe: 5 };
-    assert!(matches!(shape.apply(raw, &ctx), ShapeReply::Match(15)));
+    std::assert_matches!(shape.apply(raw, &ctx), ShapeReply::Match(15));
     let partly = ShapeCommand::Partly { there: 6 };
-    assert!(matches!(shape.apply(partly, &ctx), ShapeReply::Partly(6)));
-    assert!(matches!(shape.apply(ShapeCommand::Old {}, &ctx), ShapeReply::Old(())));
+    std::assert_matches!(shape.apply(partly, &ctx), ShapeReply::Partly(6));
+    std::assert_matches!(shape.apply(ShapeCommand::Old {}, &ctx), ShapeReply::Old(()));
     let expecting = ShapeCommand::Expecting { unused: 0 };
-    assert!(matches!(shape.apply(expecting, &ctx), ShapeReply::Expecting(())));
+    std::assert_matches!(shape.apply(expecting, &ctx), ShapeReply::Expecting(()));
     let answer = StateMachine::query(&shape, ShapeQuery::MethodSelf {});
-    assert!(matches!(answer, ShapeAnswer::MethodSelf(Shape::Empty)));
+    std::assert_matches!(answer, ShapeAnswer::MethodSelf(Shape::Empty));
     let answer = StateMachine::query(&shape, ShapeQuery::Lifetimes { text: "four".into() });
-    assert!(matches!(answer, ShapeAnswer::Lifetimes(4)));
+    std::assert_matches!(answer, ShapeAnswer::Lifetimes(4));
     let answer = StateMachine::query(&shape, ShapeQuery::Method1 {});
-    assert!(matches!(answer, ShapeAnswer::Method1(1)));
+    std::assert_matches!(answer, ShapeAnswer::Method1(1));
     assert_eq!(shape.local_too("a"), "");
 }
 

@@ -306,7 +306,7 @@ fn a_silent_peer_is_purged_at_its_moment_and_can_come_back() {
     let PeerUpdate::Entry(signed) = entry(1, version(1, 1)) else { unreachable!() };
     let back = PeerUpdate::Entry(signed.with_beat(Some(beat(1, version(1, 1), later))));
     assert_eq!(state.merge(back, later, &mut effects), Ok(CatalogMergeOutcome::New));
-    assert!(matches!(effects.events.last(), Some(Event::PeerDiscovered(_))));
+    std::assert_matches!(effects.events.last(), Some(Event::PeerDiscovered(_)));
 }
 
 #[test]
@@ -419,14 +419,12 @@ async fn stream_index_reports_only_its_producers() {
     step(&mut state, &mut index, with_stream(1, version(0, 0)));
     let mut peers = index.subscribe(stream, &state.catalog());
     let first = peers.next().await.unwrap();
-    assert!(matches!(&first[..], [PeerDelta::Added(entry)] if *entry.id() == id(1)));
+    std::assert_matches!(&first[..], [PeerDelta::Added(entry)] if *entry.id() == id(1));
     step(&mut state, &mut index, entry(2, version(0, 0)));
     step(&mut state, &mut index, with_stream(3, version(0, 0)));
-    assert!(
-        matches!(&peers.next().await.unwrap()[..], [PeerDelta::Added(entry)] if *entry.id() == id(3))
-    );
+    std::assert_matches!(&peers.next().await.unwrap()[..], [PeerDelta::Added(entry)] if *entry.id() == id(3));
     step(&mut state, &mut index, with_stream(3, version(0, 1)));
-    assert!(matches!(&peers.next().await.unwrap()[..], [PeerDelta::Updated(_)]));
+    std::assert_matches!(&peers.next().await.unwrap()[..], [PeerDelta::Updated(_)]);
     step(&mut state, &mut index, entry(3, version(0, 2)));
     assert_eq!(peers.next().await.unwrap(), [PeerDelta::Removed(id(3))]);
     step(&mut state, &mut index, departure(1, version(0, 0)));
@@ -454,9 +452,9 @@ async fn group_index_ignores_streams_with_the_same_id() {
     step(at(1, 0).add_groups(id_of_both).at_version(version(0, 0)), 1);
     step(at(2, 0).add_streams(id_of_both).at_version(version(0, 0)), 2);
     let deltas = members.next().await.unwrap();
-    assert!(matches!(&deltas[..], [PeerDelta::Added(entry)] if *entry.id() == id(1)));
+    std::assert_matches!(&deltas[..], [PeerDelta::Added(entry)] if *entry.id() == id(1));
     let deltas = producers.next().await.unwrap();
-    assert!(matches!(&deltas[..], [PeerDelta::Added(entry)] if *entry.id() == id(2)));
+    std::assert_matches!(&deltas[..], [PeerDelta::Added(entry)] if *entry.id() == id(2));
     // One that leaves the group and joins another one.
     step(at(1, 1).add_groups("other").at_version(version(0, 1)), 1);
     assert_eq!(members.next().await.unwrap(), [PeerDelta::Removed(id(1))]);

@@ -81,7 +81,7 @@ fn tickets_beyond_their_limit_are_neither_signed_nor_accepted() {
     assert!(fits.clone().sign(&key(1)).is_ok());
     let large = fits.add_ticket(ticket("b", Vec::new()));
     let error = large.clone().sign(&key(1)).unwrap_err();
-    assert!(matches!(error, Error::TicketsTooLarge { size: 65_600, limit: 65_536 }), "{error:?}");
+    std::assert_matches!(error, Error::TicketsTooLarge { size: 65_600, limit: 65_536 });
     let raw = entry(1).sign(&key(1)).unwrap().to_raw();
     let raw = RawEntry { bytes: large.encode().into(), ..raw };
     assert_eq!(raw.verify(&tag(), |_| None), Err(Refusal::Oversized));
@@ -90,7 +90,7 @@ fn tickets_beyond_their_limit_are_neither_signed_nor_accepted() {
         let digest = ticket("a", vec![]).digest();
         body.tickets.insert(TicketDigest { size: u64::MAX, ..digest })
     });
-    assert!(matches!(lie.sign(&key(1)), Err(Error::TicketsTooLarge { .. })));
+    std::assert_matches!(lie.sign(&key(1)), Err(Error::TicketsTooLarge { .. }));
 }
 
 #[test]
@@ -117,9 +117,9 @@ fn labels_beyond_their_limits_are_neither_signed_nor_accepted() {
     let long = entry(1).add_labels(("zone", "x".repeat(60)));
     assert!(of(16).sign(&key(1)).is_ok());
     let error = of(17).sign(&key(1)).unwrap_err();
-    assert!(matches!(error, Error::TooManyLabels { count: 17, limit: 16 }), "{error:?}");
+    std::assert_matches!(error, Error::TooManyLabels { count: 17, limit: 16 });
     let error = long.clone().sign(&key(1)).unwrap_err();
-    assert!(matches!(error, Error::InvalidLabel { .. }), "{error:?}");
+    std::assert_matches!(error, Error::InvalidLabel { .. });
     for labelled in [of(17), long] {
         let raw = entry(1).sign(&key(1)).unwrap().to_raw();
         let raw = RawEntry { bytes: labelled.encode().into(), ..raw };
@@ -147,7 +147,7 @@ fn an_entry_of_the_first_release_has_no_labels() {
 #[test]
 fn the_address_of_another_peer_is_refused() {
     let error = entry(1).update_address(key(2).public().into()).unwrap_err();
-    assert!(matches!(error, Error::PeerIdChanged(_, _)));
+    std::assert_matches!(error, Error::PeerIdChanged(_, _));
 }
 
 #[test]
@@ -182,14 +182,14 @@ fn the_id_of_the_network_is_not_in_the_bytes() {
 
 #[test]
 fn a_foreign_key_cannot_sign() {
-    assert!(matches!(entry(1).sign(&key(2)), Err(Error::InvalidSecretKey(_, _))));
+    std::assert_matches!(entry(1).sign(&key(2)), Err(Error::InvalidSecretKey(_, _)));
 }
 
 #[test]
 fn an_oversized_entry_is_neither_signed_nor_accepted() {
     let tags: Vec<Tag> = (0..9000_u64).map(Tag::from_u64).collect();
     let large = entry(1).add_tags(tags);
-    assert!(matches!(large.clone().sign(&key(1)), Err(Error::TooLarge { .. })));
+    std::assert_matches!(large.clone().sign(&key(1)), Err(Error::TooLarge { .. }));
     let raw = entry(1).sign(&key(1)).unwrap().to_raw();
     let raw = RawEntry { bytes: large.encode().into(), ..raw };
     assert_eq!(raw.verify(&tag(), |_| None), Err(Refusal::Oversized));

@@ -96,7 +96,7 @@ fn large_record_is_announced_by_a_heartbeat() {
     a.edit(|entry| entry.add_tags(tags.collect::<Vec<_>>())).unwrap();
     assert!(a.local().beat().is_some());
     let news = a.read(|state| exchange::gossip_item(state, &a.me(), News::Record));
-    assert!(matches!(news, Some(SyncItem::Beat(_))));
+    std::assert_matches!(news, Some(SyncItem::Beat(_)));
 }
 
 #[tokio::test]

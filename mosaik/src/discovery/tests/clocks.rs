@@ -16,7 +16,7 @@ async fn clock_skew_is_reported_on_both_sides() {
     let right = world.node(1, Config::builder());
     let fast = world.set_forward(2 * MINUTE).node(2, Config::builder());
     let synced = right.discovery.sync_with(fast.id()).await;
-    assert!(matches!(synced, Err(Error::ClockSkew(skew)) if skew.peer == fast.id()), "{synced:?}");
+    std::assert_matches!(synced, Err(Error::ClockSkew(skew)) if skew.peer == fast.id());
     let here = skew_of(&right, &fast).await;
     assert!((119..=120).contains(&here.theirs.duration_since(here.ours).as_secs()), "{here}");
     let there = skew_of(&fast, &right).await;

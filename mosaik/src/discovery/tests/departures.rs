@@ -11,7 +11,7 @@ async fn departure_without_neighbours_reaches_connected_peers() {
         let mut events = a.discovery.events();
         let id = b.id();
         let first = timeout(SECOND, events.recv()).await.unwrap().unwrap();
-        assert!(matches!(first, Event::PeerDiscovered(entry) if *entry.id() == id));
+        std::assert_matches!(first, Event::PeerDiscovered(entry) if *entry.id() == id);
         sleep(Duration::from_millis(delay_ms)).await;
         b.leave().await;
         let last = timeout(SECOND, events.recv()).await.unwrap().unwrap();
@@ -35,7 +35,7 @@ async fn departure_during_a_hello_reaches_the_peer() {
         sleep(Duration::from_millis(left_ms)).await;
         b.leave().await;
         let first = timeout(SECOND, events.recv()).await.unwrap().unwrap();
-        assert!(matches!(first, Event::PeerDiscovered(entry) if *entry.id() == id));
+        std::assert_matches!(first, Event::PeerDiscovered(entry) if *entry.id() == id);
         let last = timeout(SECOND, events.recv()).await;
         assert_eq!(
             last.unwrap().unwrap(),

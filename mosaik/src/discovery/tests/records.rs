@@ -81,7 +81,7 @@ async fn streams_are_followed_by_id() {
     assert_eq!(peers.next().await.unwrap(), []);
     nodes[2].discovery.add_stream(stream).unwrap();
     let deltas = timeout(SECOND, peers.next()).await.unwrap().unwrap();
-    assert!(matches!(&deltas[..], [PeerDelta::Added(entry)] if *entry.id() == nodes[2].id()));
+    std::assert_matches!(&deltas[..], [PeerDelta::Added(entry)] if *entry.id() == nodes[2].id());
     nodes[2].discovery.remove_stream(stream).unwrap();
     let deltas = timeout(SECOND, peers.next()).await.unwrap().unwrap();
     assert_eq!(deltas, [PeerDelta::Removed(nodes[2].id())]);
@@ -100,7 +100,7 @@ async fn members_of_a_group_find_each_other() {
         assert!(node.discovery.catalog().local().groups().contains(&group));
     }
     let deltas = timeout(SECOND, peers.next()).await.unwrap().unwrap();
-    assert!(matches!(&deltas[..], [PeerDelta::Added(entry)] if *entry.id() == nodes[2].id()));
+    std::assert_matches!(&deltas[..], [PeerDelta::Added(entry)] if *entry.id() == nodes[2].id());
     nodes[2].discovery.remove_group(group).unwrap();
     let deltas = timeout(SECOND, peers.next()).await.unwrap().unwrap();
     assert_eq!(deltas, [PeerDelta::Removed(nodes[2].id())]);

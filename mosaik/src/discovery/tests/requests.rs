@@ -21,7 +21,7 @@ async fn describe_returns_the_description_of_a_peer() {
     assert_eq!(describe().await.unwrap(), None);
     let nobody = SecretKey::from_bytes(&[99; 32]).public();
     let outcome = nodes[1].discovery.describe(nobody, id).await;
-    assert!(matches!(outcome, Err(Error::Unreachable { .. })), "{outcome:?}");
+    std::assert_matches!(outcome, Err(Error::Unreachable { .. }));
 }
 
 #[tokio::test(start_paused = true)]
@@ -78,7 +78,7 @@ async fn peers_further_away_than_max_rtt_are_hidden_while_they_are() {
     assert_eq!(a.discovery.catalog().peers().count(), 0);
     (0..20).for_each(|_| sample(5));
     assert_eq!(a.discovery.catalog().peers().count(), 1);
-    assert!(matches!(&peers.next().await.unwrap()[..], [PeerDelta::Added(_)]));
+    std::assert_matches!(&peers.next().await.unwrap()[..], [PeerDelta::Added(_)]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -97,7 +97,7 @@ async fn a_large_entry_is_fetched_without_a_sync() {
     assert!(begun.elapsed() < 2 * SECOND, "{:?}", begun.elapsed());
     let too_many: Vec<_> = (0..10_000_u64).map(Tag::from_u64).collect();
     let refused = nodes[2].discovery.try_add_tags(too_many);
-    assert!(matches!(refused, Err(Error::TooLarge { .. })), "{refused:?}");
+    std::assert_matches!(refused, Err(Error::TooLarge { .. }));
     assert_eq!(nodes[2].discovery.catalog().local().tags().len(), 7_000);
 }
 
@@ -124,12 +124,12 @@ async fn mismatched_response_is_refused_and_counted() {
     let malformed = || shared.refusals().of(Refusal::Malformed);
     respond_to_all(&nodes[1], DiscoveryResponse::Description(Some(Description::new("weather"))));
     let response = send_request(shared, &link, &DiscoveryRequest::Ping).await;
-    assert!(matches!(response, Err(DiscoveryRequestError::Mismatch)), "{response:?}");
+    std::assert_matches!(response, Err(DiscoveryRequestError::Mismatch));
     assert_eq!(malformed(), 1);
     // Another peer's entry than was asked for.
     respond_to_all(&nodes[1], DiscoveryResponse::Entry(Some(nodes[2].discovery.me().to_raw())));
     let response = send_request(shared, &link, &DiscoveryRequest::Fetch(nodes[1].id())).await;
-    assert!(matches!(response, Err(DiscoveryRequestError::Mismatch)), "{response:?}");
+    std::assert_matches!(response, Err(DiscoveryRequestError::Mismatch));
     assert_eq!(malformed(), 2);
     assert!(send_request(shared, &link, &DiscoveryRequest::Fetch(nodes[2].id())).await.is_ok());
     respond_to_all(
@@ -137,7 +137,7 @@ async fn mismatched_response_is_refused_and_counted() {
         DiscoveryResponse::Description(Some(Description::new("w".repeat(1024)))),
     );
     let response = send_request(shared, &link, &DiscoveryRequest::Ping).await;
-    assert!(matches!(response, Err(DiscoveryRequestError::Message(_))), "{response:?}");
+    std::assert_matches!(response, Err(DiscoveryRequestError::Message(_)));
     assert_eq!((malformed(), shared.refusals().of(Refusal::Oversized)), (2, 1));
 }
 

@@ -191,7 +191,7 @@ async fn sync_with_unknown_peer_fails_as_unreachable() {
     let a = world.node(1, Config::builder());
     let nobody = SecretKey::from_bytes(&[9; 32]).public();
     let outcome = timeout(10 * SECOND, a.discovery.sync_with(nobody)).await.unwrap();
-    assert!(matches!(outcome, Err(Error::Unreachable { peer, .. }) if peer == nobody));
+    std::assert_matches!(outcome, Err(Error::Unreachable { peer, .. }) if peer == nobody);
 }
 
 #[tokio::test(start_paused = true)]

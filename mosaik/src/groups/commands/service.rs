@@ -419,9 +419,9 @@ mod tests {
             let oversized = EncodedCall::One(vec![1; MAX_COMMAND_BYTES].into());
             let call = core.queue().submit(oversized, kind, Duration::from_secs(9));
             let (_, outcome) = call.unwrap().outcome().await.unwrap();
-            assert!(
-                matches!(outcome, CallOutcome::Refused { refusal: RequestRefusal::TooLarge, .. }),
-                "{outcome:?}"
+            std::assert_matches!(
+                outcome,
+                CallOutcome::Refused { refusal: RequestRefusal::TooLarge, .. }
             );
         }
         assert_eq!(lines.count("refuses a request of a peer: it has too many"), 1);

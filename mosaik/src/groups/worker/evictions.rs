@@ -323,8 +323,8 @@ mod tests {
         evictions.resolve(&RaftView { changing: true, ..view.clone() }, is_needed, now);
         assert!(removed.try_recv().is_err());
         evictions.resolve(&view, is_needed, until);
-        assert!(matches!(removed.try_recv(), Ok(Ok(()))));
-        assert!(matches!(needed.try_recv(), Ok(Err(OperateError::Unsuitable(..)))));
-        assert!(matches!(late.try_recv(), Ok(Err(OperateError::Timeout))));
+        std::assert_matches!(removed.try_recv(), Ok(Ok(())));
+        std::assert_matches!(needed.try_recv(), Ok(Err(OperateError::Unsuitable(..))));
+        std::assert_matches!(late.try_recv(), Ok(Err(OperateError::Timeout)));
     }
 }

@@ -550,12 +550,12 @@ mod tests {
             let batches =
                 missing.iter().map(|is_missing| (ReplayBatch::default(), *is_missing)).collect();
             let mut attempt = HandoverAttempt { batches, was_missing: false, dropped: None };
-            assert!(matches!(attempt.step(true), HandoverStep::Send(_)));
+            std::assert_matches!(attempt.step(true), HandoverStep::Send(_));
             attempt.step(is_logged)
         };
         assert_eq!(after_first(&[true, true], false), HandoverStep::Retry);
-        assert!(matches!(after_first(&[true, true], true), HandoverStep::Send(_)));
-        assert!(matches!(after_first(&[false, true], false), HandoverStep::Send(_)));
+        std::assert_matches!(after_first(&[true, true], true), HandoverStep::Send(_));
+        std::assert_matches!(after_first(&[false, true], false), HandoverStep::Send(_));
         assert_eq!(after_first(&[true], false), HandoverStep::Accepted { dropped: None });
     }
 

@@ -476,9 +476,9 @@ mod tests {
     #[test]
     fn retained_log_is_reserved_before_a_join_and_dropped_after_any_other_start() {
         let plan = |start, is_retained| plan_creation(stored_member(1), &start, is_retained);
-        assert!(matches!(plan(LogStart::Joined, true), [Reserve, Open(Some(_))]));
-        assert!(matches!(plan(LogStart::Joined, false), [Open(Some(_)), DropReserve]));
-        assert!(matches!(plan(LogStart::Reformed(None), true), [Open(Some(_)), DropReserve]));
+        std::assert_matches!(plan(LogStart::Joined, true), [Reserve, Open(Some(_))]);
+        std::assert_matches!(plan(LogStart::Joined, false), [Open(Some(_)), DropReserve]);
+        std::assert_matches!(plan(LogStart::Reformed(None), true), [Open(Some(_)), DropReserve]);
     }
 
     #[test]

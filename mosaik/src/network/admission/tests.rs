@@ -139,7 +139,7 @@ async fn peer_without_its_ticket_is_disconnected_until_it_has_another() {
     b.discovery().add_ticket(world.ticket(100_000, true)).unwrap();
     producer.send(2).await.unwrap();
     assert_eq!(consumer.next().await, Some(2));
-    assert!(matches!(events.recv().await.unwrap(), Event::PeerDiscovered(_)));
+    std::assert_matches!(events.recv().await.unwrap(), Event::PeerDiscovered(_));
 }
 
 #[tokio::test(start_paused = true)]
@@ -162,7 +162,7 @@ async fn a_ticket_that_expires_ends_the_connection_and_a_refresh_before_that_int
             sleep(Duration::from_secs(1)).await;
         }
         while let Ok(event) = events.try_recv() {
-            assert!(matches!(event, Event::PeerUpdated(_)), "{event:?}");
+            std::assert_matches!(event, Event::PeerUpdated(_));
         }
         assert!(futures::poll!(&mut unsubscribed).is_pending());
         unsubscribed.await;

@@ -175,7 +175,7 @@ mod tests {
             let mut arguments = RoleArguments::default();
             arguments.add("api", declare);
             let error = arguments.merge(Args::command(), None).unwrap_err();
-            assert!(matches!(error, SettingsError::RoleArgument { role: "api", .. }), "{error}");
+            std::assert_matches!(error, SettingsError::RoleArgument { role: "api", .. });
         }
     }
 }

@@ -92,8 +92,9 @@ mod tests {
             let argument = format!("--{flag}={value}").trim_end_matches('=').to_owned();
             let by_variable = variable.map(|variable| resolve(None, (variable, value)));
             for result in [resolve(Some(argument), ("", ""))].into_iter().chain(by_variable) {
-                assert!(
-                    matches!(result, Err(SettingsError::Confidential { .. })),
+                std::assert_matches!(
+                    result,
+                    Err(SettingsError::Confidential { .. }),
                     "{flag}: {result:?}"
                 );
             }

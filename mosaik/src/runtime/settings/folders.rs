@@ -151,6 +151,6 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         fs::create_dir(directory.path().join(OWNER_FILE)).unwrap();
         let error = assign(directory.path(), &["a"]).unwrap_err();
-        assert!(matches!(error, SettingsError::Owner { .. }), "{error}");
+        std::assert_matches!(error, SettingsError::Owner { .. });
     }
 }

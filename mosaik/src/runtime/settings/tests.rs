@@ -229,9 +229,9 @@ fn key_is_64_hex_digits() {
     assert_eq!(settings.networks[0].secret_key.clone().unwrap().to_bytes(), key.to_bytes());
 
     let error = resolve(flags(file("nonsense").path()), &[]).unwrap_err();
-    assert!(matches!(error, SettingsError::Node(_)), "{error}");
+    std::assert_matches!(error, SettingsError::Node(_));
     let error = resolve(flags(Path::new("/nowhere/key")), &[]).unwrap_err();
-    assert!(matches!(error, SettingsError::Node(_)), "{error}");
+    std::assert_matches!(error, SettingsError::Node(_));
 }
 
 #[cfg(feature = "prometheus")]

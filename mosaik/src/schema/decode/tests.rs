@@ -272,7 +272,7 @@ fn long_error_messages_are_truncated() {
     };
     assert!(text.len() <= 256);
     let custom: DecodeError = de::Error::custom("ä".repeat(10_000));
-    assert!(matches!(custom, DecodeError::Refused(text) if text.len() == 256));
+    std::assert_matches!(custom, DecodeError::Refused(text) if text.len() == 256);
 }
 
 /// Reads a `Vec<u8>` through a visitor of its own, which doubles each element.

@@ -54,7 +54,7 @@ fn consumer<D: Payload>(node: &Network) -> consumer::Builder<'_, D, Named<D>> {
 async fn refusal<D>(consumer: &Consumer<D>) -> String {
     until(|| consumer.refusals().count() == 1).await;
     let (_, error) = consumer.refusals().next().unwrap();
-    assert!(matches!(error, SubscribeError::SchemaMismatch { .. }), "{error}");
+    std::assert_matches!(error, SubscribeError::SchemaMismatch { .. });
     error.to_string()
 }
 

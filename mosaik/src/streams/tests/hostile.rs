@@ -64,14 +64,14 @@ impl Raw {
 
     async fn subscribe(n: &[Network], stream: StreamId, consumer: u64, from: From) -> Self {
         let (raw, answer) = Self::send_subscribe(n, stream, consumer, from).await;
-        assert!(matches!(answer, ProducerMessage::Accepted(_)), "{answer:?}");
+        std::assert_matches!(answer, ProducerMessage::Accepted(_));
         raw
     }
 
     async fn join(n: &[Network], stream: StreamId, consumer: u64, group: Option<UniqueId>) -> Self {
         let (raw, answer) =
             Self::send_subscribe_in(n, stream, consumer, From::Retained, group).await;
-        assert!(matches!(answer, ProducerMessage::Accepted(_)), "{answer:?}");
+        std::assert_matches!(answer, ProducerMessage::Accepted(_));
         raw
     }
 

@@ -64,7 +64,7 @@ async fn disconnect_cuts_the_consumer_which_resumes_live() {
     for i in 0..200 {
         // It comes back meanwhile, or not.
         let sent = producer.send_timeout(item(i), Duration::from_millis(1)).await;
-        assert!(matches!(sent, Ok(()) | Err(SendError::Offline(_))));
+        std::assert_matches!(sent, Ok(()) | Err(SendError::Offline(_)));
     }
     until_too_slow(&mut events).await;
     soon(producer.when().online()).await;
@@ -193,7 +193,7 @@ async fn send_timeout_returns_the_item() {
     let producer = n[0].streams().produce::<u64>();
     let started = Instant::now();
     let sent = producer.send_timeout(1, Duration::from_secs(3)).await;
-    assert!(matches!(sent, Err(SendError::Offline(1))));
+    std::assert_matches!(sent, Err(SendError::Offline(1)));
     assert_eq!(started.elapsed(), Duration::from_secs(3));
     let mut consumer = n[1].streams().consume::<u64>();
     producer.send_timeout(2, Duration::from_secs(10)).await.unwrap();
@@ -208,7 +208,7 @@ async fn send_timeout_returns_the_item() {
         }
         unreachable!()
     };
-    assert!(matches!(soon(full).await, SendError::Full(_)));
+    std::assert_matches!(soon(full).await, SendError::Full(_));
 }
 
 #[tokio::test(start_paused = true)]
@@ -227,7 +227,7 @@ async fn send_timeout_ends_when_the_window_shrinks() {
     soon(producer.when().unsubscribed()).await;
     let started = Instant::now();
     let sent = producer.send_timeout(20, Duration::from_secs(1)).await;
-    assert!(matches!(sent, Err(SendError::Full(20))), "{sent:?}");
+    std::assert_matches!(sent, Err(SendError::Full(20)));
     assert_eq!(started.elapsed(), Duration::from_secs(1));
 }
 
@@ -291,7 +291,7 @@ async fn consumer_that_caught_up_after_a_cut_loses_nothing() {
     let other = add_reader(&n, &producer).await;
     for i in 0..100 {
         let sent = producer.send_timeout(item(i), Duration::from_secs(60)).await;
-        assert!(matches!(sent, Ok(()) | Err(SendError::Offline(_))), "{sent:?}");
+        std::assert_matches!(sent, Ok(()) | Err(SendError::Offline(_)));
     }
     until_too_slow(&mut events).await;
     other.abort();
@@ -350,7 +350,7 @@ async fn zero_stall_timeout_blocks_the_producer_for_100_ms() {
     let started = Instant::now();
     for i in 0..100 {
         let sent = producer.send_timeout(item(i), Duration::from_secs(5)).await;
-        assert!(matches!(sent, Ok(()) | Err(SendError::Offline(_))), "{sent:?}");
+        std::assert_matches!(sent, Ok(()) | Err(SendError::Offline(_)));
     }
     until_too_slow(&mut events).await;
     let held = started.elapsed();

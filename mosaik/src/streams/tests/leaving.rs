@@ -71,7 +71,7 @@ async fn shutdown_delivers_items_over_a_slow_link() {
     n.remove(0).shutdown().await;
     for number in 0..3 {
         let received = timeout(Duration::from_secs(10), consumer.recv()).await;
-        assert!(matches!(received, Ok(Some(_))), "{number} of 3 have arrived");
+        std::assert_matches!(received, Ok(Some(_)), "{number} of 3 have arrived");
     }
 }
 

@@ -84,7 +84,7 @@ async fn the_end_of_the_network_ends_both_ends() {
     soon(producer.when().unsubscribed()).await;
     let first = n.pop().unwrap();
     soon(first.shutdown()).await;
-    assert!(matches!(producer.send(1).await, Err(SendError::Closed(Some(1)))));
+    std::assert_matches!(producer.send(1).await, Err(SendError::Closed(Some(1))));
     assert!(!producer.is_online());
     soon(producer.when().offline()).await;
 }

@@ -151,7 +151,7 @@ fn group_without_members_is_given_up_once_it_holds_up_others() {
         for _ in 0..40 {
             timeout(SECOND * 2, producer.send(vec![7; 1 << 20].into())).await.unwrap().unwrap();
         }
-        assert!(matches!(lost(&n[0], &producer)[..], [("NoMember", 30..=33)]));
+        std::assert_matches!(lost(&n[0], &producer)[..], [("NoMember", 30..=33)]);
     });
 }
 

@@ -62,7 +62,7 @@ async fn a_node_does_not_consume_its_own_producer() {
 async fn a_send_while_offline_waits_and_goes_out_when_a_consumer_comes() {
     let n = nodes(2).await;
     let mut producer = n[0].streams().produce::<u64>();
-    assert!(matches!(producer.try_send(1), Err(SendError::Offline(1))));
+    std::assert_matches!(producer.try_send(1), Err(SendError::Offline(1)));
     let other = producer.clone();
     let pending = tokio::spawn(async move { other.send(2).await });
     let mut sink = SinkExt::send(&mut producer, 3);
@@ -77,7 +77,7 @@ async fn a_send_while_offline_waits_and_goes_out_when_a_consumer_comes() {
     drop(consumer);
     soon(producer.when().offline()).await;
     assert!(!producer.is_online() && producer.consumers().next().is_none());
-    assert!(matches!(producer.try_send(4), Err(SendError::Offline(4))));
+    std::assert_matches!(producer.try_send(4), Err(SendError::Offline(4)));
     assert_eq!(SendError::Offline(4).into_datum(), Some(4));
 }
 
@@ -98,7 +98,7 @@ async fn a_slow_consumer_holds_the_producer_and_loses_nothing() {
     });
     sleep(Duration::from_secs(5)).await;
     assert!(!sending.is_finished(), "nobody has read anything yet");
-    assert!(matches!(producer.try_send(vec![]), Err(SendError::Full(_))));
+    std::assert_matches!(producer.try_send(vec![]), Err(SendError::Full(_)));
     for i in 0..200 {
         assert_eq!(soon(consumer.recv()).await.unwrap(), item(i));
     }
@@ -133,8 +133,8 @@ async fn a_sink_gathers_flushes_and_closes() {
     producer.feed(10).await.unwrap();
     soon(producer.close()).await.unwrap();
     assert_eq!(soon(consumer.recv()).await, Some(10));
-    assert!(matches!(producer.send(11).await, Err(SendError::Closed(Some(11)))));
-    assert!(matches!(producer.feed(11).await, Err(SendError::Closed(None))));
+    std::assert_matches!(producer.send(11).await, Err(SendError::Closed(Some(11))));
+    std::assert_matches!(producer.feed(11).await, Err(SendError::Closed(None)));
     second.feed(12).await.unwrap();
     drop((producer, second));
     assert_eq!(soon(consumer.recv()).await, Some(12), "dropping flushes");
@@ -208,7 +208,7 @@ async fn item_over_the_limit_is_refused_and_one_below_arrives() {
     let mut consumer = n[1].streams().consume::<String>();
     soon(producer.when().online()).await;
     let refused = producer.send("x".repeat(frames::MAX_ITEM_BYTES)).await;
-    assert!(matches!(refused, Err(SendError::TooLarge { .. })));
+    std::assert_matches!(refused, Err(SendError::TooLarge { .. }));
     let large = "x".repeat(frames::MAX_ITEM_BYTES - 16);
     producer.send(large.clone()).await.unwrap();
     assert!(soon(consumer.recv()).await.unwrap() == large);
@@ -288,7 +288,7 @@ async fn sink_sends_a_burst_without_waiting_and_stops_for_a_full_connection() {
     for number in 0..100 {
         let sent =
             futures::FutureExt::now_or_never(SinkExt::send(&mut producer, number.to_string()));
-        assert!(matches!(sent, Some(Ok(()))), "item {number} has waited");
+        std::assert_matches!(sent, Some(Ok(())), "item {number} has waited");
     }
     for number in 0..100 {
         assert_eq!(soon(consumer.recv()).await.unwrap(), number.to_string());

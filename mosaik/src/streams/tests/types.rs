@@ -42,8 +42,8 @@ async fn producer_of_another_type_fails_without_panicking() {
     let refused = n[0].streams().produce::<u64>();
     assert_eq!(*refused.stream_id(), id);
     assert!(!refused.is_online());
-    assert!(matches!(refused.send(1).await, Err(SendError::Closed(Some(1)))));
-    assert!(matches!(refused.try_send(1), Err(SendError::Closed(Some(1)))));
+    std::assert_matches!(refused.send(1).await, Err(SendError::Closed(Some(1))));
+    std::assert_matches!(refused.try_send(1), Err(SendError::Closed(Some(1))));
 }
 
 #[tokio::test(start_paused = true)]
@@ -61,7 +61,7 @@ async fn any_serde_type_streams_under_a_name_and_any_datum_without_serde() {
     named.send(reading.clone()).await.unwrap();
     assert_eq!(soon(readings.recv()).await, Some(reading));
     let failed = opaque.send(Opaque(255.into())).await;
-    assert!(matches!(failed, Err(SendError::Encoding(Opaque(_), _))));
+    std::assert_matches!(failed, Err(SendError::Encoding(Opaque(_), _)));
     opaque.send(Opaque(7.into())).await.unwrap();
     assert_eq!(soon(opaques.recv()).await.unwrap().0.get(), 7);
 }
@@ -108,8 +108,8 @@ async fn undecodable_items_end_only_their_channel() {
     let (received, consumer) = soon(receiving).await.unwrap();
     assert_eq!(received.unwrap().0.get(), 3);
     let refused: Vec<_> = consumer.refusals().collect();
-    assert!(matches!(&refused[..], [(peer, SubscribeError::Undecodable(_))]
-        if *peer == n[1].local().id()));
+    std::assert_matches!(&refused[..], [(peer, SubscribeError::Undecodable(_))]
+        if *peer == n[1].local().id());
 }
 
 #[test]

@@ -311,7 +311,7 @@ mod tests {
 
         let issuer = JwtTicketBuilder::new(key(1)).claim("policy", "images").claim("epoch", 4);
         let ticket = issuer.build(&iroh::SecretKey::from_bytes(&[1; 32]).public());
-        assert!(matches!(verify(&ticket, "images", 1), Err(PolicyError::Invalid(_))));
+        std::assert_matches!(verify(&ticket, "images", 1), Err(PolicyError::Invalid(_)));
 
         let refusal = PolicyDocument::sign(rules, Hs256::new([1; 32])).unwrap_err();
         assert_eq!(refusal, PolicyError::SharedSecret);

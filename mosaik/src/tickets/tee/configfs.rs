@@ -333,17 +333,15 @@ mod tests {
 
     #[test]
     fn missing_kernel_interface_is_reported() {
-        assert!(matches!(
+        std::assert_matches!(
             ConfigFs::at("/nowhere").evidence(&[0; 64]),
             Err(EvidenceError::Unsupported)
-        ));
+        );
         let no_driver = io::Error::from_raw_os_error(NO_PROVIDER);
         let without_driver = fake("tdx_guest").failing("create", no_driver).source();
-        assert!(matches!(without_driver.platform(), Err(EvidenceError::Unsupported)));
+        std::assert_matches!(without_driver.platform(), Err(EvidenceError::Unsupported));
         let unknown = fake("other_guest").source().platform();
-        assert!(
-            matches!(unknown, Err(EvidenceError::UnknownProvider(name)) if name == "other_guest")
-        );
+        std::assert_matches!(unknown, Err(EvidenceError::UnknownProvider(name)) if name == "other_guest");
     }
 
     #[test]
@@ -364,10 +362,10 @@ mod tests {
         for step in [0, 2] {
             let kernel = fake("sev_guest").with(|state| state.step = step);
             let refused = kernel.source().evidence(&[0; 64]);
-            assert!(matches!(refused, Err(EvidenceError::Refused)), "{refused:?}");
+            std::assert_matches!(refused, Err(EvidenceError::Refused));
         }
         let invalid = fake("sev_guest").failing("outblob", io::ErrorKind::InvalidInput.into());
-        assert!(matches!(invalid.source().evidence(&[0; 64]), Err(EvidenceError::Refused)));
+        std::assert_matches!(invalid.source().evidence(&[0; 64]), Err(EvidenceError::Refused));
     }
 
     #[test]
@@ -376,8 +374,8 @@ mod tests {
         let kernel = fake("tdx_guest").failing("outblob", busy()).failing("outblob", busy());
         assert!(kernel.source().evidence(&[1; 64]).is_ok());
         let late = fake("tdx_guest").failing("outblob", io::ErrorKind::TimedOut.into());
-        assert!(matches!(late.source().evidence(&[1; 64]), Err(EvidenceError::TimedOut)));
+        std::assert_matches!(late.source().evidence(&[1; 64]), Err(EvidenceError::TimedOut));
         let large = fake("tdx_guest").failing("outblob", io::ErrorKind::FileTooLarge.into());
-        assert!(matches!(large.source().evidence(&[1; 64]), Err(EvidenceError::Io(_))));
+        std::assert_matches!(large.source().evidence(&[1; 64]), Err(EvidenceError::Io(_)));
     }
 }

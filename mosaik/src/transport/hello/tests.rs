@@ -50,11 +50,11 @@ async fn dial_as_newer(from: &Transport, to: &Transport) -> (Connection, Complet
     assert_eq!(answer.version, VERSION);
     let ours = verdict.is_none().then_some(ConnectionVerdict::Keep);
     send_newer(&mut writer, &HelloMessage::Offer(ours, Bytes::new())).await;
-    assert!(matches!(receive_message(&mut reader).await, HelloMessage::Offer(..)));
+    std::assert_matches!(receive_message(&mut reader).await, HelloMessage::Offer(..));
     send_newer(&mut writer, &HelloMessage::Bodies(Bytes::new())).await;
-    assert!(matches!(receive_message(&mut reader).await, HelloMessage::Bodies(_)));
+    std::assert_matches!(receive_message(&mut reader).await, HelloMessage::Bodies(_));
     send_newer(&mut writer, &HelloMessage::Admitted).await;
-    assert!(matches!(receive_message(&mut reader).await, HelloMessage::Admitted));
+    std::assert_matches!(receive_message(&mut reader).await, HelloMessage::Admitted);
     let tag = tag_of(&connection);
     let clocks = Clocks { ours_ms: 0, theirs_ms: answer.clock_ms };
     let version = answer.version;
@@ -84,7 +84,7 @@ async fn later_version_is_admitted_and_its_extra_fields_ignored() {
         greeted.writer.send(&LaneSignal::AskBulk).await.expect("it is read");
         // The one that is known is answered.
         let answer = greeted.reader.next::<LaneSignal>().await;
-        assert!(matches!(answer, Ok(Some(LaneSignal::BulkToken(_)))), "{answer:?}");
+        std::assert_matches!(answer, Ok(Some(LaneSignal::BulkToken(_))));
         let link = old.link(&new.id()).expect("it stays up");
         assert!(!connection.is_closed());
         assert_eq!(link.version(), VERSION + 6, "to be named where the two do not go together");

@@ -287,9 +287,9 @@ mod tests {
             path.set_quality(LinkQuality::default().with_loss(1.0), now),
             PathChange::Died(now)
         );
-        assert!(matches!(
+        std::assert_matches!(
             path.set_quality(LinkQuality::default(), now),
             PathChange::Revived { .. }
-        ));
+        );
     }
 }

@@ -304,8 +304,8 @@ mod tests {
 
     #[test]
     fn long_record_is_refused_by_its_prefix() {
-        assert!(matches!(decode_all(&[0x7f, 0xff], 1), Err(Error::FrameTooLarge)));
-        assert!(matches!(decode_all(&[0xff; 8], 1), Err(Error::FrameTooLarge)));
+        std::assert_matches!(decode_all(&[0x7f, 0xff], 1), Err(Error::FrameTooLarge));
+        std::assert_matches!(decode_all(&[0xff; 8], 1), Err(Error::FrameTooLarge));
     }
 
     #[test]

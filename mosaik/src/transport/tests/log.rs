@@ -233,7 +233,7 @@ async fn unknown_slots_and_broken_lanes(carrier: Carrier) {
         assert_eq!(refused, Err(StreamError::Reset(CloseReason::StreamNotFound)));
         back.break_lane(SideLaneKind::Log);
         let lost = timeout(5 * SECOND, streams.0.1.read_chunk()).await.expect("it is told");
-        assert!(matches!(lost, Err(StreamError::Lost(_))), "{lost:?}");
+        std::assert_matches!(lost, Err(StreamError::Lost(_)));
         until_gone(&there, SideLaneKind::Log).await;
     }
     echo(&there).await.expect("control goes on");

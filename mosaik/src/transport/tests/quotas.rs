@@ -15,7 +15,7 @@ async fn permanent_stream_beyond_its_quota_is_refused_at_once() {
         for _ in 0..kind.share() {
             open.push(link.open(kind).await.unwrap());
         }
-        assert!(matches!(link.open(kind).now_or_never(), Some(Err(OpenError::NoCapacity))));
+        std::assert_matches!(link.open(kind).now_or_never(), Some(Err(OpenError::NoCapacity)));
         echo(&link).await.unwrap();
         open.pop();
         assert!(link.open(kind).await.is_ok());

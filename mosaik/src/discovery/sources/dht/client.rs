@@ -250,6 +250,6 @@ mod tests {
         let silent = UdpSocket::bind("127.0.0.1:0").unwrap();
         let mut client = MainlineClient::new(vec![silent.local_addr().unwrap().to_string()]);
         let read = client.read(&[[1; 32]]).await;
-        assert!(matches!(read, Err(DhtError::Unreachable)), "{read:?}");
+        std::assert_matches!(read, Err(DhtError::Unreachable));
     }
 }

@@ -94,14 +94,11 @@ async fn new_caller_calls_old_handler_and_receives_its_layouts_once() {
     assert_eq!(caller(&b).call(noted).await.unwrap(), new(1));
     let first = resolutions(&b).remove(0);
     let failed = caller(&b).call(new(0)).await;
-    assert!(matches!(failed, Err(CallError::Application(it)) if it == new(0)));
+    std::assert_matches!(failed, Err(CallError::Application(it)) if it == new(0));
     assert_eq!(refusals(&a), "0");
     for (request, lack) in [(New::Cancel, "variant `Old.Cancel`"), (new(256), "Old.Order.count")] {
         let refused = caller(&b).call(request).await;
-        assert!(
-            matches!(&refused, Err(CallError::Unsupported(it)) if it.contains(lack)),
-            "{refused:?}"
-        );
+        std::assert_matches!(&refused, Err(CallError::Unsupported(it)) if it.contains(lack));
     }
     assert!(Arc::ptr_eq(&first, &resolutions(&b)[0]));
     assert_eq!((handler.stats().served(), handler.stats().failed()), (2, 0));
@@ -113,7 +110,7 @@ async fn old_caller_sends_a_long_request_and_reports_an_unknown_variant() {
     let handler = serve(&a, |order: New| Ok(if order == new(0) { New::Cancel } else { order }));
     let long = Old::Order { text: "x".repeat(100_000), count: 200 };
     assert!(caller(&b).call(long.clone()).await.unwrap() == long);
-    assert!(matches!(caller(&b).call(old(0)).await, Err(CallError::Decode(_))));
+    std::assert_matches!(caller(&b).call(old(0)).await, Err(CallError::Decode(_)));
     assert_eq!((handler.stats().served(), refusals(&a).as_str()), (2, "0"));
 }
 
@@ -177,7 +174,7 @@ async fn sealed_items_and_a_trailing_parameter_are_converted() {
     let caller = b.functions().caller::<(Sealed<New>, Option<u8>), Streamed<Sealed<New>>, ()>();
     let (caller, order) = (caller.with_function_id("f").zone(&zone).build(), zone.seal(new(3)));
     let refused = caller.stream((order.clone(), Some(1))).await;
-    assert!(matches!(refused, Err(CallError::Unsupported(why)) if why.contains("parameter")));
+    std::assert_matches!(refused, Err(CallError::Unsupported(why)) if why.contains("parameter"));
     let items = caller.stream((order.clone(), None)).await.unwrap();
     assert_eq!(items.map(Result::unwrap).collect::<Vec<_>>().await, [order.clone(), order]);
 }

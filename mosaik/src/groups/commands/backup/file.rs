@@ -306,14 +306,14 @@ mod tests {
         assert_eq!(file.body.slice().to_cow().unwrap(), &b"the state"[..]);
 
         for at in 0..bytes.len() {
-            assert!(matches!(read(&bytes[..at]).await, Err(BackupError::Damaged(_))));
+            std::assert_matches!(read(&bytes[..at]).await, Err(BackupError::Damaged(_)));
             let mut changed = bytes.to_vec();
             changed[at] ^= 2;
             match read(&changed).await {
                 Err(BackupError::FormatVersion { supported: ENCRYPTED_VERSION, .. }) => {
                     assert!((8..12).contains(&at))
                 }
-                other => assert!(matches!(other, Err(BackupError::Damaged(_))), "byte {at}"),
+                other => std::assert_matches!(other, Err(BackupError::Damaged(_)), "byte {at}"),
             }
         }
     }

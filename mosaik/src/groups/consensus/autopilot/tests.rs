@@ -142,7 +142,7 @@ fn leaving_leader_transfers_and_promotes_a_successor_if_needed() {
     let mut view = group(3, 0);
     edit(&mut view, 1, |member| member.leaving = true);
     let action = after(&mut pilot(None), &view, SOON);
-    assert!(matches!(action, Some(Action::Transfer { reason: Reason::Leaving, .. })));
+    std::assert_matches!(action, Some(Action::Transfer { reason: Reason::Leaving, .. }));
     let mut view = group(1, 1);
     edit(&mut view, 1, |member| member.leaving = true);
     assert_eq!(voters(after(&mut pilot(None), &view, SOON)).0.len(), 2);
@@ -167,7 +167,7 @@ fn a_founding_promotes_without_delay_once_there_are_enough_learners() {
         )
     };
     assert_eq!(plan(1), None);
-    assert!(matches!(plan(2), Some(Action::SetVoters { voters, .. }) if voters.len() == 3));
+    std::assert_matches!(plan(2), Some(Action::SetVoters { voters, .. }) if voters.len() == 3);
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn evicted_peer_needs_longer_stabilization() {
     let mut view = group(1, 1);
     edit(&mut view, 2, |member| member.acknowledged = Some(Duration::from_secs(60)));
     let action = after(&mut pilot, &view, LATER);
-    assert!(matches!(action, Some(Action::RemoveLearners { reason: Reason::Silent, .. })));
+    std::assert_matches!(action, Some(Action::RemoveLearners { reason: Reason::Silent, .. }));
     let view = group(1, 1);
     pilot.begin();
     assert_eq!(after(&mut pilot, &view, Duration::from_secs(3)), None, "not after two seconds");
@@ -198,7 +198,7 @@ fn member_removed_before_replication_keeps_normal_stabilization() {
     let mut view = group(1, 1);
     edit(&mut view, 2, |member| (member.matched, member.acknowledged) = (None, None));
     let action = after(&mut pilot, &view, LATER);
-    assert!(matches!(action, Some(Action::RemoveLearners { reason: Reason::Silent, .. })));
+    std::assert_matches!(action, Some(Action::RemoveLearners { reason: Reason::Silent, .. }));
     pilot.begin();
     let promoted = after(&mut pilot, &group(1, 1), Duration::from_secs(3));
     assert_eq!(voters(promoted).1, Reason::Stable);
@@ -227,7 +227,7 @@ fn manually_evicted_peer_needs_longer_stabilization() {
     let mut view = group(1, 1);
     edit(&mut view, 2, |member| member.evict = true);
     let action = after(&mut pilot, &view, SOON);
-    assert!(matches!(action, Some(Action::RemoveLearners { reason: Reason::Evicted, .. })));
+    std::assert_matches!(action, Some(Action::RemoveLearners { reason: Reason::Evicted, .. }));
     // It comes back as another member.
     let back = member(2, 2);
     let mut view = group(1, 0);

@@ -116,7 +116,7 @@ fn commands_of_one_call_are_all_applied_or_none() {
     let (responses, _) = apply(&mut hosted, &mut ctx, builder.finish());
     assert_eq!(responses[0], (Index(4), MachineResponse::Undecodable));
     assert_eq!(responses[1], (Index(6), MachineResponse::Undecodable));
-    assert!(matches!(responses[2], (Index(7), MachineResponse::Applied(_))), "{responses:?}");
+    std::assert_matches!(responses[2], (Index(7), MachineResponse::Applied(_)), "{responses:?}");
     hosted.published().read(|sum, index| assert_eq!((sum.0, index), (13, Index(7))));
 }
 

@@ -59,9 +59,12 @@ fn wrong_missing_or_added_key_is_refused_and_sets_nothing_aside() {
     assert!(shows_marker(&plain) && !shows_marker(&encrypted));
 
     let refusal = |folder: &TempDir, encryption| try_open(folder.path(), encryption).unwrap_err();
-    assert!(matches!(refusal(&encrypted, with_key(2)), StorageError::OtherKey { .. }));
-    assert!(matches!(refusal(&encrypted, Encryption::default()), StorageError::KeyMissing { .. }));
-    assert!(matches!(refusal(&plain, with_key(1)), StorageError::NotEncrypted { .. }));
+    std::assert_matches!(refusal(&encrypted, with_key(2)), StorageError::OtherKey { .. });
+    std::assert_matches!(
+        refusal(&encrypted, Encryption::default()),
+        StorageError::KeyMissing { .. }
+    );
+    std::assert_matches!(refusal(&plain, with_key(1)), StorageError::NotEncrypted { .. });
     assert_eq!(last_index(&try_open(encrypted.path(), with_key(1)).unwrap()), Some(2));
     assert_eq!(last_index(&open(plain.path())), Some(2));
 }
@@ -168,6 +171,6 @@ fn snapshot_and_small_file_open_only_under_their_own_names() {
         assert!(read_whole(&StoredSnapshot { hash: [0; 32], ..one.clone() }, &folder).is_err());
 
         fs::write(one.path(&folder), &bytes).unwrap();
-        assert!(matches!(read_whole(&one, &folder), Err(StorageError::Damaged { .. })));
+        std::assert_matches!(read_whole(&one, &folder), Err(StorageError::Damaged { .. }));
     }
 }

@@ -158,9 +158,7 @@ mod tests {
     fn batch_without_some_sectors_is_unwritten_wherever_it_begins() {
         for offset in 0..SECTOR {
             let (whole, end) = segment(offset);
-            assert!(
-                matches!(read(&whole, offset), BatchRead::Whole { end: found, .. } if found == end)
-            );
+            std::assert_matches!(read(&whole, offset), BatchRead::Whole { end: found, .. } if found == end);
             assert_eq!(read(&whole[..end - 1], offset), BatchRead::Unwritten);
             let killed = [&whole[..offset + HEADER_BYTES], &[0; 4 * SECTOR]].concat();
             assert_eq!(read(&killed, offset), BatchRead::Unwritten);

@@ -93,9 +93,9 @@ fn ports_that_are_missing_or_taken_are_refused() {
         resolve(MosaikFlags { bind: addresses(texts), ..join(networks) }, &[])
     };
     let error = bind(&["127.0.0.1:65535"], &["a", "b"]).unwrap_err();
-    assert!(matches!(error, SettingsError::NoPort { index: 1, .. }), "{error}");
+    std::assert_matches!(error, SettingsError::NoPort { index: 1, .. });
     let error = bind(&["127.0.0.1:1", "127.0.0.1:2"], &["a", "b"]).unwrap_err();
-    assert!(matches!(error, SettingsError::SameAddress { .. }), "{error}");
+    std::assert_matches!(error, SettingsError::SameAddress { .. });
     // A single network accepts the same value twice.
     assert!(bind(&["127.0.0.1:1", "127.0.0.1:1"], &["a"]).is_ok());
 }
@@ -118,9 +118,9 @@ fn secret_is_shared_or_given_per_network() {
     let env = [("MOSAIK_NETWORK_SECRET_FILE", both.as_str())];
     assert_eq!(secrets(&["a", "b"], &[], &env).unwrap(), ["first", "second"]);
     let error = secrets(&["a", "b", "c"], &paths, &[]).unwrap_err();
-    assert!(matches!(error, SettingsError::Secrets { networks: 3, secrets: 2 }), "{error}");
+    std::assert_matches!(error, SettingsError::Secrets { networks: 3, secrets: 2 });
     let error = secrets(&["a"], &paths, &[]).unwrap_err();
-    assert!(matches!(error, SettingsError::Secrets { networks: 1, secrets: 2 }), "{error}");
+    std::assert_matches!(error, SettingsError::Secrets { networks: 1, secrets: 2 });
 }
 
 #[test]
@@ -133,9 +133,9 @@ fn each_node_has_a_key_of_its_own() {
         resolve(&paths).unwrap().into_iter().map(|network| network.secret_key.unwrap().to_bytes());
     assert_eq!(keys.collect::<Vec<_>>(), [[7; 32], [8; 32]]);
     let error = resolve(&paths[..1]).unwrap_err();
-    assert!(matches!(error, SettingsError::Keys { networks: 2, keys: 1 }), "{error}");
+    std::assert_matches!(error, SettingsError::Keys { networks: 2, keys: 1 });
     let error = resolve(&[paths[0].clone(), paths[0].clone()]).unwrap_err();
-    assert!(matches!(error, SettingsError::SameKey { .. }), "{error}");
+    std::assert_matches!(error, SettingsError::SameKey { .. });
 }
 
 #[test]

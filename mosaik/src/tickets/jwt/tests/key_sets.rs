@@ -28,7 +28,7 @@ fn keys_of_a_file_can_be_changed() {
     assert_eq!([passes(1), passes(2)], [true, true]);
 
     std::fs::write(file.path(), "{").unwrap();
-    assert!(matches!(set.reload(), Err(JwtKeyError::NoSet(_))));
+    std::assert_matches!(set.reload(), Err(JwtKeyError::NoSet(_)));
     assert_eq!([passes(1), passes(2)], [true, true], "they stay as they were");
 
     std::fs::write(file.path(), set_of(&[2])).unwrap();
@@ -40,12 +40,12 @@ fn keys_of_a_file_can_be_changed() {
 #[test]
 fn sets_without_a_signature_key_are_refused() {
     for set in [r#"{"keys":[]}"#, r#"{"keys":[{"kty":"oct","alg":"A128KW","k":"AAAA"}]}"#] {
-        assert!(matches!(JwkSet::from_json(set), Err(JwtKeyError::Empty)), "{set}");
+        std::assert_matches!(JwkSet::from_json(set), Err(JwtKeyError::Empty), "{set}");
     }
     let damaged = r#"{"keys":[{"kty":"OKP","crv":"Ed25519","x":"AAAA"}]}"#;
-    assert!(matches!(JwkSet::from_json(damaged), Err(JwtKeyError::Unusable { .. })));
-    assert!(matches!(JwkSet::from_json("nonsense"), Err(JwtKeyError::NoSet(_))));
-    assert!(matches!(JwkSet::from_file("/nowhere"), Err(JwtKeyError::File { .. })));
+    std::assert_matches!(JwkSet::from_json(damaged), Err(JwtKeyError::Unusable { .. }));
+    std::assert_matches!(JwkSet::from_json("nonsense"), Err(JwtKeyError::NoSet(_)));
+    std::assert_matches!(JwkSet::from_file("/nowhere"), Err(JwtKeyError::File { .. }));
 }
 
 const RSA: &str = include_str!("../../../../../tests/jwt/rsa.pem");
@@ -200,7 +200,7 @@ fn weak_and_nonsensical_keys_are_refused() {
         with_member(hmac_jwk(1), "k", "AAAA"),
     ] {
         let refused = validator_of(std::slice::from_ref(&jwk));
-        assert!(matches!(refused, Err(JwtKeyError::Unusable { .. })), "{jwk}: {refused:?}");
+        std::assert_matches!(refused, Err(JwtKeyError::Unusable { .. }), "{jwk}: {refused:?}");
     }
 
     let verifying = VerifyingKey::from_pem(JwtAlgorithm::Rs256, SHORT_RSA_PUBLIC).unwrap_err();

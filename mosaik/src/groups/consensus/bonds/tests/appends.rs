@@ -55,7 +55,7 @@ async fn new_append_stream_replaces_the_previous_one() {
     let (mut first, mut responses) = open(&a, to_b.member()).await.unwrap();
     let (mut second, mut others) = open(&a, to_b.member()).await.unwrap();
     assert_eq!(toy.streams.load(Ordering::Relaxed), 2);
-    assert!(matches!(soon(responses.next()).await, Some(Err(_))));
+    std::assert_matches!(soon(responses.next()).await, Some(Err(_)));
     let _ = first.send("lost".into()).await;
     second.send("taken".into()).await.unwrap();
     assert_eq!(soon(others.next()).await, Some(Ok("taken".into())));
@@ -67,7 +67,7 @@ async fn appends_end_with_the_bond() {
     b.bonds.serve(Arc::new(Toy::default()));
     let (_sink, mut source) = open(&a, to_b.member()).await.unwrap();
     to_b.close(CloseReason::Cancelled);
-    assert!(matches!(soon(source.next()).await, Some(Err(_))));
+    std::assert_matches!(soon(source.next()).await, Some(Err(_)));
 }
 
 #[tokio::test(start_paused = true)]
@@ -76,5 +76,5 @@ async fn an_append_that_is_too_large_is_refused_here() {
     b.bonds.serve(Arc::new(Toy::default()));
     let (mut sink, _source) = open(&a, to_b.member()).await.unwrap();
     let large = Bytes::from(vec![0; super::super::append::APPEND_LIMIT + 1]);
-    assert!(matches!(sink.send(large).await, Err(WireError::Broken(_))));
+    std::assert_matches!(sink.send(large).await, Err(WireError::Broken(_)));
 }

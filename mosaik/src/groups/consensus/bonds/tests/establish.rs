@@ -298,7 +298,7 @@ async fn observer_limit_is_separate_and_refusal_gives_the_reason() {
         center.up().await;
     }
     let mut surplus = dial(&others[192], true);
-    assert!(matches!(surplus.event().await, BondEvent::NoCapacity(peer) if peer == hub.id));
+    std::assert_matches!(surplus.event().await, BondEvent::NoCapacity(peer) if peer == hub.id);
     let voter = dial(&others[193], false);
     assert_eq!(center.up().await.peer(), voter.id);
 }

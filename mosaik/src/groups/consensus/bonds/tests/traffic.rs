@@ -10,7 +10,7 @@ async fn the_handler_gets_requests_of_any_size_up_to_the_limit() {
         assert_eq!(request(size).await.unwrap(), format!("{size} bytes of 1"));
     }
     for size in [0, (9 << 20) + 1] {
-        assert!(matches!(request(size).await, Err(WireError::Unreachable(_))), "{size}");
+        std::assert_matches!(request(size).await, Err(WireError::Unreachable(_)), "{size}");
     }
 }
 
@@ -19,28 +19,28 @@ async fn requests_reach_the_current_handler_or_time_out() {
     let Pair { a, b, to_b, .. } = pair().await;
     let wire = a.bonds.wire();
     let send_request = || wire.request(to_b.member(), "vote".into(), LIMIT);
-    assert!(matches!(send_request().await, Err(WireError::Unreachable(_))), "nobody serves");
+    std::assert_matches!(send_request().await, Err(WireError::Unreachable(_)), "nobody serves");
     b.bonds.serve(Arc::new(Toy::default()));
     assert_eq!(send_request().await.as_deref(), Ok(&b"vote"[..]));
     b.bonds.serve(Arc::new(Toy { gone: true, ..Toy::default() }));
-    assert!(matches!(send_request().await, Err(WireError::Unreachable(_))));
+    std::assert_matches!(send_request().await, Err(WireError::Unreachable(_)));
     b.bonds.serve(Arc::new(Toy { delay: LIMIT * 2, ..Toy::default() }));
     let begun = Instant::now();
     assert_eq!(send_request().await, Err(WireError::Timeout));
     assert_eq!(begun.elapsed(), LIMIT);
     let unknown = MemberId::new(&b.id, 77);
     let requested = wire.request(unknown, "vote".into(), LIMIT).await;
-    assert!(matches!(requested, Err(WireError::Unreachable(_))), "it is another member");
+    std::assert_matches!(requested, Err(WireError::Unreachable(_)), "it is another member");
     // A pending request fails when the bond breaks, before its timeout.
     let waiting = wire.request(to_b.member(), "vote".into(), Duration::from_secs(600));
     let (broken, ()) = tokio::join!(waiting, async {
         sleep(Duration::from_millis(10)).await;
         to_b.close(CloseReason::Cancelled);
     });
-    assert!(matches!(broken, Err(WireError::Broken(_))), "{broken:?}");
+    std::assert_matches!(broken, Err(WireError::Broken(_)));
     drop(a);
     let requested = wire.request(to_b.member(), "vote".into(), LIMIT).await;
-    assert!(matches!(requested, Err(WireError::Unreachable(_))), "the group is left");
+    std::assert_matches!(requested, Err(WireError::Unreachable(_)), "the group is left");
 }
 
 #[tokio::test(start_paused = true)]
@@ -104,7 +104,7 @@ async fn a_snapshot_arrives_whole() {
     let body: Bytes = (0..5_000_000u32).map(|i| (i % 251) as u8).collect::<Vec<_>>().into();
     let send =
         || wire.snapshot(to_b.member(), "head".into(), body.clone().into(), LIMIT, Box::new(drop));
-    assert!(matches!(send().await, Err(WireError::Unreachable(_))), "nobody serves");
+    std::assert_matches!(send().await, Err(WireError::Unreachable(_)), "nobody serves");
     let toy = Arc::new(Toy::default());
     b.bonds.serve(toy.clone());
     assert_eq!(send().await.as_deref(), Ok(&b"head"[..]));

@@ -107,10 +107,7 @@ async fn a_leader_in_a_minority_commits_nothing_and_yields_when_it_is_healed() {
     // Who is alone takes nothing any more, after a while, and answers no reads.
     assert!(node.read_index().await.is_none());
     let refused = node.propose(adding(&[51])).await.unwrap().committed().await;
-    assert!(
-        matches!(refused, Err(ProposeError::NotReady | ProposeError::NotLeader { .. })),
-        "{refused:?}"
-    );
+    std::assert_matches!(refused, Err(ProposeError::NotReady | ProposeError::NotLeader { .. }));
 
     cluster.router.heal();
     assert_eq!(lost.committed().await, Err(ProposeError::Discarded));
@@ -131,9 +128,9 @@ async fn leadership_is_handed_over_at_once() {
         })
         .await;
     let impossible = node.transfer_to(member(9)).await;
-    assert!(matches!(impossible, Err(ChangeError::Impossible(_))), "{impossible:?}");
+    std::assert_matches!(impossible, Err(ChangeError::Impossible(_)));
     let impossible = node.transfer_to(node.me()).await;
-    assert!(matches!(impossible, Err(ChangeError::Impossible(_))), "{impossible:?}");
+    std::assert_matches!(impossible, Err(ChangeError::Impossible(_)));
     let requested = Instant::now();
     node.transfer_to(to).await.unwrap();
     let leads =
@@ -163,7 +160,7 @@ async fn a_transfer_that_fails_does_not_end_the_group() {
     // It is gone when it should take over.
     cluster.router.partition(&[&[member(to)]]);
     let refused = node.transfer_to(member(to)).await;
-    assert!(matches!(refused, Err(ChangeError::Impossible(_))), "{refused:?}");
+    std::assert_matches!(refused, Err(ChangeError::Impossible(_)));
     assert_eq!(cluster.add(2).await.1, Index(2));
     assert_eq!(cluster.leader().await, first);
     cluster.router.heal();

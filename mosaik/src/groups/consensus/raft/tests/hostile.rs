@@ -104,7 +104,7 @@ async fn appends_that_contradict_committed_entries_are_refused() {
         ..request(Some((0, end)), Vec::new(), entry_id(0, 0))
     };
     let answers = append(&cluster, &node, leader, vec![stale]).await;
-    assert!(matches!(answers[..], [WireAppendResponse::HigherVote(_)]), "{answers:?}");
+    std::assert_matches!(answers[..], [WireAppendResponse::HigherVote(_)], "{answers:?}");
     goes_on(&cluster, 11).await;
 }
 

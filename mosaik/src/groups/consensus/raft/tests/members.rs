@@ -73,7 +73,7 @@ async fn membership_changes_are_serial_and_leader_only() {
     let refused = follower.add_learner(member(4)).await;
     assert_eq!(refused, Err(ChangeError::NotLeader { leader: Some(node.me()) }));
     let refused = node.change_voters(set(&[member(9)]), BTreeSet::new(), false).await;
-    assert!(matches!(refused, Err(ChangeError::Impossible(_))), "{refused:?}");
+    std::assert_matches!(refused, Err(ChangeError::Impossible(_)));
     node.finish_joint().await.unwrap();
 
     cluster.start(4).await;
@@ -141,7 +141,7 @@ async fn initialize_is_idempotent() {
     assert_eq!(cluster.view(1).members.voters, set(&[member(1)]));
     cluster.start(2).await;
     let refused = cluster.nodes[&2].initialize(set(&[member(1)])).await;
-    assert!(matches!(refused, Err(ChangeError::Impossible(_))), "{refused:?}");
+    std::assert_matches!(refused, Err(ChangeError::Impossible(_)));
 }
 
 #[tokio::test(start_paused = true)]

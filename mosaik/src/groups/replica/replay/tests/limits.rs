@@ -57,7 +57,7 @@ fn keep_winner_gives_up_an_uncommitted_end_for_a_descendant_that_has_written() {
     };
     assert_eq!(plan(&survivor, 6), Handover::Refuse);
     survivor.push(2, [9]);
-    assert!(matches!(plan(&survivor, 6), Handover::Send { discarded: 6, .. }));
+    std::assert_matches!(plan(&survivor, 6), Handover::Send { discarded: 6, .. });
     assert_eq!(plan(&survivor, 5), Handover::Refuse);
 }
 
@@ -85,11 +85,11 @@ fn an_observer_hands_over_only_to_a_relative() {
     let lagging = old.reformed(2);
     old.push(1, 0..2);
     let observe = |terms: &mut HandoverTerms| (terms.is_observer, terms.has_lost) = (true, false);
-    assert!(matches!(lagging.plan(&old, observe), Handover::Send { discarded: 0, .. }));
-    assert!(matches!(
+    std::assert_matches!(lagging.plan(&old, observe), Handover::Send { discarded: 0, .. });
+    std::assert_matches!(
         Half::founded(3, LARGE_LIMIT).plan(&old, observe),
         Handover::Send { discarded: 2, .. }
-    ));
+    );
 }
 
 #[test]
