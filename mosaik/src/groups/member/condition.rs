@@ -53,15 +53,13 @@ pub enum MemberRefusal {
     Unconfirmed,
 }
 
-/// The reason why a call has failed with `Offline`. Its text names the group and what to do, in the words of
-/// `mosaik status`.
+/// The reason why a call has failed with `Offline`. Its text names the group, in the words of `mosaik status`.
 ///
 /// ```no_run
-/// use mosaik::groups::{CommandError, MemberRefusal};
+/// use mosaik::groups::CommandError;
 ///
 /// # async fn example<M: mosaik::groups::StateMachine>(group: mosaik::Group<M>, command: M::Command) {
 /// if let Err(CommandError::Offline(_, cause)) = group.execute(command).await {
-///     let needs_operator = cause.refusal() == Some(MemberRefusal::AwaitsRestore);
 ///     eprintln!("not applied: {cause}");
 /// }
 /// # }
